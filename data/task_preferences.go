@@ -39,7 +39,7 @@ func pairEncoder(rowOf rowEncoder, prepare func(*Corpus, taskSettings, *recipe.D
 	}
 }
 
-// countChosen adds the trained tokens of a pair's chosen answer to the report. A reward model trains on no tokens.
+// countChosen adds a pair's chosen answer to the report's statistics of answers. A reward model generates no answers.
 func countChosen(r *Report, x schema.Example, tokenized tokenizedExample) {
 	if r.Task == tasks.Reward {
 		return

@@ -160,18 +160,11 @@ func TestSkyPilotKeepsTheResult(t *testing.T) {
 // launch saves the job both before the time limit and after scancel. The script requeues it only in the first case.
 func TestSlurmScriptDoesNotRequeueACancelledJob(t *testing.T) {
 	for state, want := range map[string]bool{"RUNNING": true, "COMPLETING": false} {
-		dir := t.TempDir()
-		for name, script := range map[string]string{"carillon": "exit 3", "squeue": "echo " + state, "scontrol": `echo "$@"`} {
-			if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+script+"\n"), 0o700); err != nil {
-				t.Fatal(err)
-			}
-		}
+		stubs := map[string]string{"carillon": "exit 3", "squeue": "echo " + state, "scontrol": `echo "$@"`}
+		_, out, err := runWithStubs(t, readFile(t, "slurm/carillon.sbatch"), stubs, "SLURM_JOB_ID=7")
 
-		cmd := testtool.Command(t, "bash", "slurm/carillon.sbatch", "recipe.yaml")
-		cmd.Env = append(cmd.Environ(), "SLURM_JOB_ID=7", "PATH="+dir+":"+os.Getenv("PATH"))
-		out, err := cmd.CombinedOutput()
-		requeued := strings.Contains(string(out), "requeue 7")
-		if cmd.ProcessState.ExitCode() != 3 || requeued != want {
+		requeued := strings.Contains(out, "requeue 7")
+		if fmt.Sprint(err) != "exit status 3" || requeued != want {
 			t.Errorf("%s: %v: %s", state, err, out)
 		}
 	}

@@ -10,7 +10,7 @@ type Grader struct {
 	// Type is the kind of grader. These score 1 or 0: exact (the answer equals the reference, ignoring surrounding
 	// whitespace), contains (it contains the reference), last_number (both have the same last number), regex (it matches
 	// the pattern), json (it is a JSON object or array) and ended (it ends within max_completion_length). f1 and rouge
-	// (ROUGE-L) score from 0 to 1. program runs a script, which may return any number.
+	// (ROUGE-L) score from 0 to 1. program runs a script, which scores from -1000 to 1000.
 	Type string `json:"type,omitempty"`
 	// Field is the column with the reference answer, or with a list of them.
 	Field string `json:"field,omitempty"`

@@ -132,7 +132,7 @@ func (p Prediction) exceeds(hostBytes int64) *TooLargeError {
 }
 
 // lowerBound returns the memory that a cluster's machine must have to be given this job. It assumes min_nodes
-// nodes, each computing one lane at a time. Predictions have been up to 22 % too high, so it asks for only two
+// nodes, each computing one lane at a time. A prediction can be too high, so it asks for only two
 // thirds of the prediction, to avoid ruling out a machine that would fit.
 func (j MemoryPlan) lowerBound() (m job.NodeMemory) {
 	nodes := max(1, j.MinNodes)

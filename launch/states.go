@@ -90,7 +90,7 @@ func (t *training) chooseState(ctx context.Context) (name string, err error) {
 
 	choice := &run.Choice{Metric: t.plan.Metric().Key}
 	for i, state := range states {
-		t.env.Progress("scoring the evaluated states", i, len(states))
+		t.env.Progress("scoring the checkpoints", i, len(states))
 		scored, err := t.scoreState(ctx, state, d)
 		if err != nil {
 			return "", fmt.Errorf("step %d: %w", state.Step, err)
@@ -137,7 +137,7 @@ func (t *training) evaluatedStates(ctx context.Context) ([]checkpoint.Manifest, 
 	states, err := t.storedStates(ctx, isCandidate)
 	if len(states) < want {
 		return nil, errors.Join(fmt.Errorf(
-			"the store has %d of the %d evaluated states; resume with metric_for_best_model: loss, or train the job again",
+			"the store has %d of the %d evaluated checkpoints; resume with metric_for_best_model: loss, or train the job again",
 			len(states), want), err)
 	}
 	return states, nil

@@ -170,7 +170,7 @@ func HeadHasBias(dir string, task tasks.Task) bool {
 // Inspect returns the facts of a job's base model and method, and checks that the tensors fit the configuration.
 // The method may be empty. Inspect hashes the weights, but only a session checks them for NaN.
 func Inspect(settings Settings) (Facts, error) {
-	// Hashing takes seconds for a large model, so start it now, and cancel it if the model is refused.
+	// Hashing takes seconds for a large model, so start it now. If the model is refused, it stops after the current file.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	hash := sync.OnceValues(func() ([sha256.Size]byte, error) { return hashDir(ctx, settings.BaseModel, settings.Options()) })

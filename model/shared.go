@@ -120,7 +120,7 @@ func (m *Model) viewFrozen(decls []nn.Decl) (rest []nn.Decl, err error) {
 
 		b, err := m.engine.View(x, shape)
 		if err != nil {
-			return append(rest, decls[i:]...), fmt.Errorf("map %s into the engine: %w", d.Name, oneLine{error: err})
+			return append(rest, decls[i:]...), fmt.Errorf("map %s into the backend: %w", d.Name, oneLine{error: err})
 		}
 		m.buffers[bufferKey{name: d.Name, format: precision.Float32}] = []compute.Buffer{b}
 	}

@@ -290,7 +290,7 @@ func alignedVector(size int) []float32 {
 }
 
 // Memory returns the host memory of the trainable parameters. A caller that changes it must call Upload
-// afterwards, and must not run a program in between.
+// afterwards, and must not run a program in between, unless it follows the protocol of Unload.
 func (s *Session) Memory() []float32 { return s.trainables.flat }
 
 // ReadBack downloads a trainable tensor from the device, so that it can be compared with the host's copy.

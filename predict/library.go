@@ -20,8 +20,8 @@ func NewLibrary(env run.Env, maxPromptTokens int) *Library {
 	return &Library{loader: l}
 }
 
-// Open opens a model. An adapter is loaded onto the base model that its own files name. A model without a head, such
-// as a sentence-transformers model, is accepted too, but can only embed.
+// Open opens a model. An adapter is loaded onto the base model that its run's recipe names, or else its own files.
+// A model without a head, such as a sentence-transformers model, is accepted too, but can only embed.
 func (l *Library) Open(ctx context.Context, a NamedModel) (*Model, error) {
 	return l.loader.open(ctx, a, "")
 }

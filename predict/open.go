@@ -123,7 +123,7 @@ type baseKey struct {
 // openBeside opens a further model. If it and m are adapters or classifiers, it gets m's base model.
 func (l *loader) openBeside(ctx context.Context, m *Model, path string) (*Model, error) {
 	base := l.options.Base
-	if m.base != nil && !m.IsFull {
+	if m.base != nil {
 		base = m.BaseName
 	}
 	return l.open(ctx, NamedModel{Path: path}, base)

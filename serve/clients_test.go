@@ -52,12 +52,7 @@ func TestHarmlessFieldsChangeNothing(t *testing.T) {
 	want := ask(`"messages": [{"role": "user", "content": "annq\nr"}]`)
 	got := ask(`"messages": [{"role": "user", "name": "ann", "content": [{"type": "text", "text": "q"}, "r"]},
 		{"role": "assistant", "content": null, "parsed": null, "refusal": null, "annotations": []}],
-		"tool_choice": "auto",
- "parallel_tool_calls": false,
- "metadata": {"a": "b"},
- "store": true,
- "top_p": 0.9,
- "min_p": 0.0,
+		"tool_choice": "auto", "parallel_tool_calls": false, "metadata": {"a": "b"}, "store": true, "top_p": 0.9, "min_p": 0.0,
 		"stream_options": {"include_obfuscation": false, "new": null}, "keep_alive": "5m", "unknown": null`)
 	if got != want {
 		t.Errorf("%q, want %q", got, want)

@@ -28,7 +28,7 @@ func TestMissedSumIsFetched(t *testing.T) {
 		s.faultAt("n2", 5, lastHop, false)
 
 		s.offer(s.roster(roster.Forced, m...))
-		s.until("n1 has step 5, the sum failed on the others", func() bool {
+		s.until("n1 has step 5, the all-reduce failed on the others", func() bool {
 			return m[0].at(5)() && m[1].trainer.Status().Failed && m[2].trainer.Status().Failed
 		})
 		if got := m[1].trainer.Status().Step; got != 4 {
@@ -220,7 +220,7 @@ func catchUpAlone(t *testing.T) *catchUp {
 	return newCatchUp(cfg, own, newMembership(cfg.Self, own.replica.step, own.changes), &liveness{}, &Activity{})
 }
 
-func TestFetchedStateMustHaveTheDigestOfTheHello(t *testing.T) {
+func TestFetchedStateMustHaveTheDigestOfTheHandshake(t *testing.T) {
 	state, hash := stateAt(7)
 	peers := []roster.Member{{ID: "n2"}}
 

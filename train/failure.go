@@ -49,7 +49,7 @@ func (t *Trainer) reportFailure(ctx context.Context, err error) error {
 
 	t.membership.fail(err)
 	if !errors.Is(context.Cause(ctx), errSuperseded) {
-		t.cfg.Log.Warn("sum failed; waiting for the next roster", "roster", t.membership.roster().Number, "error", err)
+		t.cfg.Log.Warn("all-reduce failed; waiting for the next roster", "roster", t.membership.roster().Number, "error", err)
 	}
 	t.cfg.Reporter.Changed()
 

@@ -36,7 +36,7 @@ func enteredAt(t *testing.T, r roster.Roster, step uint64) (*membership, context
 
 // A node abandons an all-reduce that cannot finish when a member sends a handshake with a higher
 // step (cluster/PROTOCOL.md#v8-a-later-handshake-wins).
-func TestLaterHigherHelloWins(t *testing.T) {
+func TestLaterHigherHandshakeWins(t *testing.T) {
 	r := rosterOf(1, 0, "n1", "n2")
 	m, work := enteredAt(t, r, 0)
 	m.beginTraining()
@@ -53,7 +53,7 @@ func TestLaterHigherHelloWins(t *testing.T) {
 	}
 }
 
-func TestTrainingDoesNotBeginAfterAHigherHello(t *testing.T) {
+func TestTrainingDoesNotBeginAfterAHigherHandshake(t *testing.T) {
 	r := rosterOf(1, 0, "n1", "n2")
 	m, work := enteredAt(t, r, 0)
 

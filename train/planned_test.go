@@ -129,7 +129,7 @@ func TestFailedSumTakesThePlannedRoster(t *testing.T) {
 		late := s.start("late")
 
 		s.offer(s.roster(roster.Forced, m...))
-		s.until("the sum failed", func() bool { return m[1].trainer.Status().Failed && m[2].trainer.Status().Failed })
+		s.until("the all-reduce failed", func() bool { return m[1].trainer.Status().Failed && m[2].trainer.Status().Failed })
 
 		before := time.Now()
 		s.offer(s.roster(roster.Planned, append(m, late)...))

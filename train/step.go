@@ -10,7 +10,7 @@ import (
 
 // step runs one training step on roster r, and returns rank 0's directive.
 //
-// A step has five numbered stages, of which only the last, the optimizer's update, changes the state. If a node dies
+// A step has the stages 0 to 5, of which only the last, the optimizer's update, changes the state. If a node dies
 // before that, the next roster repeats the step, or fetches the gradient sum from a member that has it. A fatalError
 // means that repeating the step would fail again.
 func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directive, error) {

@@ -43,7 +43,7 @@ func Drain(ctx context.Context, dir string) error {
 
 	tick := time.Tick(200 * time.Millisecond)
 	for ctx.Err() == nil {
-		// Removing the PID file is the last thing that the agent does.
+		// The agent removes the PID file after its nodes have ended.
 		current, _ := readPID(path)
 		hasEnded := current != pid || syscall.Kill(pid, 0) != nil
 		if hasEnded {

@@ -11,7 +11,7 @@ import (
 // clock. Without these tests, a broken machine that gets only short jobs would therefore never leave.
 //
 // The heartbeats keep reporting the devices even while the test fails. The leader chooses a new job's kind of device
-// from those reports, so a passing fault could otherwise move a job to other hardware, and change its trained weights.
+// from those reports, so a transient fault could otherwise move a job to other hardware, and change its trained weights.
 type healthCheck struct {
 	due          time.Time  // when the next test is due; zero if none is needed
 	result       chan error // nil unless a test runs

@@ -24,7 +24,7 @@ type JobSummary struct {
 
 	Owner     string  `json:"owner,omitempty"`
 	Priority  int     `json:"priority"`
-	Waiting   string  `json:"waiting,omitempty"` // why the job is not running or cannot save, or that it is being paused
+	Waiting   string  `json:"waiting,omitempty"` // why the job is not running or cannot save, or that it will be held
 	Waited    float64 `json:"waited_seconds"`    // time since the job last ran or was submitted; 0 if it runs or has ended
 	RunTime   float64 `json:"run_seconds"`
 	TimeLimit float64 `json:"time_limit_seconds,omitempty"`

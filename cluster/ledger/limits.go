@@ -189,7 +189,7 @@ func (s *State) revoke(r Revoke) {
 
 	name, err := pki.ParseName(r.Name)
 	if err != nil {
-		return // A malformed name owns no jobs.
+		return // A join token, named token/ID, owns no jobs.
 	}
 	if !slices.Contains(pki.UserRoles, name.Role) {
 		return

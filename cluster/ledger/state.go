@@ -30,7 +30,7 @@ type State struct {
 	Audit []Action         `json:"audit,omitempty"`
 
 	Tokens  map[string]UsedToken `json:"tokens,omitempty"`  // the join tokens that machines have used
-	Revoked []string             `json:"revoked,omitempty"` // the names of revoked certificates, as role/name
+	Revoked []string             `json:"revoked,omitempty"` // revoked certificates (role/name) and join tokens (token/ID)
 
 	ChangedLimits *Limits `json:"limits,omitempty"` // the users' limits; nil until an administrator changes the defaults
 

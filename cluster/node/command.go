@@ -21,7 +21,7 @@ import (
 // RecomputeFlag names the flag that turns on gradient checkpointing on the CPU.
 const RecomputeFlag = "recompute"
 
-// AllowProgramsFlag names the flag that lets a node run a job's grader scripts.
+// AllowProgramsFlag names the flag that lets a node run a job's grader programs.
 const AllowProgramsFlag = "allow-grader-programs"
 
 // Command runs a node with the given flags until the job has ended. It also returns when stdin closes, which means

@@ -24,7 +24,7 @@ type Process struct {
 	cmd   *exec.Cmd
 	stdin io.WriteCloser // nil if Command.Stdin is set
 	log   io.Closer      // closed when the child has ended; may be nil
-	tail  Tail           // the child's most recent output
+	tail  Tail           // the child's most recent output; empty after Command.Start
 
 	killGroup    func() // does nothing unless the child is in a GuardedGroup
 	abandonAfter time.Duration
@@ -160,7 +160,7 @@ func PrintError(stderr io.Writer, err error) {
 var errorLine = regexp.MustCompile(`^carillon(?: \((\w+)\))?: (.*)`)
 
 // ExitError returns the error that the child has printed with PrintError, or else its exit status as an error. It
-// never returns nil.
+// never returns nil. Only the function Start keeps the output, so after Command.Start the result is always the status.
 func (p *Process) ExitError() error {
 	lines := strings.Split(strings.TrimSpace(p.tail.String()), "\n")
 	if m := errorLine.FindStringSubmatch(lines[len(lines)-1]); m != nil {

@@ -185,7 +185,7 @@ func TestParseFindsTheTypeOfOlderFiles(t *testing.T) {
 			t.Fatalf("%s: %v", old, err)
 		}
 		if old == file || !slices.Equal(got.Encode("a ab 日", nil), want.Encode("a ab 日", nil)) {
-			t.Errorf("%s: %v", old, err)
+			t.Errorf("%s: the type was not removed, or the ids differ without it", old)
 		}
 	}
 }

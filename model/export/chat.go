@@ -77,8 +77,8 @@ func writeModelTemplate(dir string, settings Settings) error {
 		return err
 	}
 
-	// Write a template that does not parse unchanged. Training would have failed if it had used that template, so there are
-	// no kwargs to preserve as defaults.
+	// If the template does not parse, write it unchanged. Training would have failed if it had used that template, so
+	// there are no kwargs to preserve as defaults.
 	text := tok.ChatTemplate()
 	if t, err := chat.Open("", tok); err == nil {
 		text = t.TextWithDefaults(kwargs)

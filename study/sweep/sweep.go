@@ -50,7 +50,7 @@ var fixedKeys = []string{
 	"labels", "task_type",
 }
 
-// Validate returns the mistakes in a Config that do not depend on the recipe.
+// Validate returns the first mistake in a Config that does not depend on the recipe.
 func (c Config) Validate() error {
 	switch {
 	case !slices.Contains([]string{"", Halving, Grid, Random}, c.Search):

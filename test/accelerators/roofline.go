@@ -103,7 +103,7 @@ func (in *instruction) flops() float64 {
 		} `json:"gemm_backend_config"`
 	}
 	if err := json.Unmarshal(in.BackendConfig, &config); err != nil || len(config.Gemm.Dims.Summed) == 0 {
-		panic("the compiler describes a product in an unknown way: " + string(in.BackendConfig))
+		panic("the compiler describes a matmul in an unknown way: " + string(in.BackendConfig))
 	}
 
 	n := 2 * result.elements()

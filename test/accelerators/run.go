@@ -125,9 +125,9 @@ func (r *run) check() error {
 	case c.loops > 0:
 		return fmt.Errorf("%d loops have run, for each of whose turns the device waits; want none", c.loops)
 	case wantsOnlyBF16 && c.float32Matmuls > 0:
-		return fmt.Errorf("%d products of float32 have run; want none with bf16", c.float32Matmuls)
+		return fmt.Errorf("%d float32 matmuls have run; want none with bf16", c.float32Matmuls)
 	case !r.spec.BF16 && c.float32Matmuls == 0:
-		return errors.New("no product of float32 was found in a job without bf16; so the check for them is broken")
+		return errors.New("no float32 matmul was found in a job without bf16; so the check for them is broken")
 	}
 	return nil
 }

@@ -31,7 +31,7 @@ const cardSpeed = 50e6
 // with -layers), and whether the other machines' steps take longer meanwhile, for make bench SUITE=recovery.
 func TestJoining(t *testing.T) {
 	if *repetitions == 0 {
-		t.Skip("with -trials only (make bench SUITE=recovery)")
+		t.Skip("with -repeat only (make bench SUITE=recovery)")
 	}
 
 	c := createChaos(t, fmt.Sprintf(largeLayers, *layers), 0.4)

@@ -12,12 +12,12 @@ import (
 	"carillon/cluster/api"
 )
 
-var repetitions = flag.Int("trials", 0, "measure so many times how long a cluster needs to recover (make bench SUITE=recovery)")
+var repetitions = flag.Int("repeat", 0, "measure so many times how long a cluster needs to recover (make bench SUITE=recovery)")
 
 // TestRecovery measures how long a cluster needs to recover from a SIGKILL, for make bench SUITE=recovery.
 func TestRecovery(t *testing.T) {
 	if *repetitions == 0 {
-		t.Skip("with -trials only (make bench SUITE=recovery)")
+		t.Skip("with -repeat only (make bench SUITE=recovery)")
 	}
 
 	c := startChaos(t)
@@ -111,7 +111,7 @@ const minShare = 0.8
 // them is killed again and again, and started at once, for make bench SUITE=recovery.
 func TestRandomKills(t *testing.T) {
 	if *repetitions == 0 {
-		t.Skip("with -trials only (make bench SUITE=recovery)")
+		t.Skip("with -repeat only (make bench SUITE=recovery)")
 	}
 
 	c := startChaos(t)

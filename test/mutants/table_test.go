@@ -42,7 +42,7 @@ var mutants = []mutant{
 		[]string{"test/sim TestSumFailsOnlyOnTheLeaver"}},
 	{"v8-a-later-handshake-wins", "a later handshake does not end the all-reduce", "train/membership.go",
 		"case m.attempt.synchronized && m.isAhead(h):", "case false:",
-		[]string{"train TestLaterHigherHelloWins"}},
+		[]string{"train TestLaterHigherHandshakeWins"}},
 	{"v9-remember-who-fails-with-whom", "nodes that fail together are not kept apart", "train/roster/retry.go",
 		"\tv.remember(failed)\n", "",
 		[]string{"train/roster TestNodesThatReachEachOtherTrain", lives}},

@@ -45,7 +45,7 @@ learning_rate: 0.01
 // has both periodic evaluations and a separate final one.
 var (
 	plain    = &toyJob{name: "plain", keys: "method: lora\nmax_steps: 20\neval_steps: 7\n"}
-	bucketed = &toyJob{name: "in parts", keys: "method: full\nmax_steps: 24\neval_steps: 0\n"}
+	bucketed = &toyJob{name: "bucketed", keys: "method: full\nmax_steps: 24\neval_steps: 0\n"}
 	best     = &toyJob{name: "the best state", keys: "method: lora\nmax_steps: 18\neval_steps: 4\nload_best_model_at_end: true\n"}
 	patient  = &toyJob{
 		name: "early stopping",

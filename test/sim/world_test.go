@@ -227,8 +227,8 @@ func (w *world) liveMachines() []*machine {
 // liveNodes returns the nodes of the cluster's machines that have not ended.
 func (w *world) liveNodes() []*nodeProcess {
 	w.mu.Lock()
-
 	defer w.mu.Unlock()
+
 	w.nodes = slices.DeleteFunc(w.nodes, func(n *nodeProcess) bool { return n.ctx.Err() != nil })
 	return slices.Clone(w.nodes)
 }

@@ -232,8 +232,8 @@ func TestPinnedAdaptersWithFaults(t *testing.T) {
 			if j.task.name.HasGroups() {
 				checkGroupsWithFaults(t, onCPU, j, pins[j.name].adapter)
 				return
-
 			}
+
 			j.set += " nodes=3"
 			runner := carillon.Local{Drills: must(job.ParseDrills("kill=n2@3")), Coordinators: 1}
 			r := must(carillon.Train(testtool.Context(t), onCPU, j.plan(t, onCPU), carillon.TrainOptions{Runner: runner, Answers: -1}))

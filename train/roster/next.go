@@ -101,7 +101,7 @@ func Next(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (next Ros
 		return v.retry(failed)
 	}
 	if b, ok := v.failedLeaver(); ok {
-		return v.forced(v.alive, fmt.Sprintf("a sum failed on %s, which leaves", b.Name))
+		return v.forced(v.alive, fmt.Sprintf("an all-reduce failed on %s, which leaves", b.Name))
 	}
 	if b, ok := v.onReplacedPlan(); ok {
 		return v.forced(v.alive, fmt.Sprintf("%s is on roster %v, which was replaced", b.Name, b.Roster))

@@ -200,9 +200,9 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 		},
 		// cluster/PROTOCOL.md#v1-a-failed-all-reduce-gets-a-new-roster
 		{
-			"a sum failed, no node is lost", three,
+			"an all-reduce failed, no node is lost", three,
 			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9, failed(time.Second)), heartbeat("c", 4, 8)}, nil, Forced, "a b c",
-			"a sum failed on b, and no node is lost",
+			"an all-reduce failed on b, and no node is lost",
 		},
 		{
 			"a failed sum waits for a heartbeat of the suspect", three,
@@ -224,7 +224,7 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 		{
 			"two fail together again, and the newer one is left out", failedBefore(1, 5*time.Second),
 			[]Heartbeat{heartbeat("a", 4, 7, failed(time.Second, "c")), heartbeat("b", 4, 7), heartbeat("c", 4, 7)}, nil, Forced, "a b",
-			"c is left out, its sums with a failed 2 times in a row",
+			"c is left out, its all-reduces with a failed 2 times in a row",
 		},
 		{
 			"the one that fails with most is left out", failedBefore(1, 5*time.Second),

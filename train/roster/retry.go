@@ -28,7 +28,7 @@ func (v *view) retry(failed []Heartbeat) (Roster, string) {
 	v.remember(failed)
 	members := v.compatible(v.alive)
 	if len(members) == len(v.alive) {
-		return v.forced(v.alive, fmt.Sprintf("a sum failed on %s, and no node is lost", failed[0].Name))
+		return v.forced(v.alive, fmt.Sprintf("an all-reduce failed on %s, and no node is lost", failed[0].Name))
 	}
 
 	// Some members must be left out. Choose again with the spares included: if several spares conflict with only
@@ -52,14 +52,14 @@ func (v *view) waitForReports(failed []Heartbeat) string {
 			b := v.byID[id]
 			isOtherMember := id != f.ID && v.isMember[id]
 			if isOtherMember && !b.LastSeen.After(f.FailedSince) {
-				return fmt.Sprintf("a sum failed on %s: waiting for a heartbeat of %s, which it suspects", f.Name, b.Name)
+				return fmt.Sprintf("an all-reduce failed on %s: waiting for a heartbeat of %s, which it suspects", f.Name, b.Name)
 			}
 		}
 	}
 
 	first := slices.MinFunc(failed, func(a, b Heartbeat) int { return a.FailedSince.Compare(b.FailedSince) })
 	if len(failed) < len(v.alive) && v.now.Sub(first.FailedSince) < reportTime {
-		return fmt.Sprintf("a sum failed on %s: waiting for reports of the others", first.Name)
+		return fmt.Sprintf("an all-reduce failed on %s: waiting for reports of the others", first.Name)
 	}
 	return ""
 }
@@ -80,7 +80,7 @@ func (v *view) whyLeftOut(nodes, next []Heartbeat) string {
 
 		for _, m := range next {
 			if f, ok := v.apart(b.Name, m.Name); ok {
-				why = append(why, fmt.Sprintf("%s is left out, its sums with %s failed %d times in a row", b.Name, m.Name, f.Count))
+				why = append(why, fmt.Sprintf("%s is left out, its all-reduces with %s failed %d times in a row", b.Name, m.Name, f.Count))
 				break
 			}
 		}

@@ -43,7 +43,7 @@ func settingFlags(cmd *cobra.Command) {
 func inputFlags(cmd *cobra.Command) {
 	cmd.Flags().StringSlice("input", nil, "`columns` that the model reads")
 	standsFor(cmd, "input", "datasets.input")
-	keyFlag(cmd, "template", "datasets.template", "`text` that joins them: 'Q: {question}\\nA:'")
+	keyFlag(cmd, "template", "datasets.template", "`text` of each input: 'Q: {question}\\nA:'")
 	keyFlag(cmd, "limit", "datasets.limit", "use a random sample of this `size`")
 }
 

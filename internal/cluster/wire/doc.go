@@ -18,7 +18,7 @@
 //
 // A Mesh splits messages into frames of at most 60 KiB, each with a trailer that identifies its roster, step and
 // message. NATS has no backpressure, so the Mesh does its own flow control, as TCP does: a sender waits when its
-// unacknowledged bytes to a rank reach the send window. The byte counts restart with each step.
+// unacknowledged bytes to a rank reach the send window. The byte counts restart with each round of a step.
 //
 // # Failure
 //

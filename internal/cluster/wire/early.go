@@ -7,7 +7,7 @@ import (
 	"carillon/train/roster"
 )
 
-// All members exchange handshakes before the first all-reduce of a roster. A node may answer these handshakes while
+// In package train, all members exchange handshakes before a roster's first all-reduce. A node may answer them while
 // Links.Form is still connecting it to the members. The others then start the all-reduce, and their data frames arrive
 // before this node has a Mesh to receive them. This file buffers such early frames until the Mesh exists.
 

@@ -13,8 +13,8 @@ import (
 // A new process that listens on a dead node's port does not receive that node's messages. And a coordinator can
 // relay the messages of several nodes through its one server.
 //
-// The last token names the sender. With certificates, the server only lets a client publish on subjects that end
-// in its own name, so the receiver can trust that token.
+// If a subject names its sender, that name comes last. With certificates, the server lets a client publish on such a
+// subject only in its own name, so the receiver can trust the name.
 //
 //	carillon.<job>.<node>.greet.<from>                  version handshake
 //	carillon.<job>.<node>.frame.<channel>.<from>        frames of a peer

@@ -88,8 +88,8 @@ func runCommand(dir, name string, args ...string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// SkipWithout skips a test because something is not available, or fails it if requiredEnv
-// is set.
+// SkipWithout skips a test because something is not available, or fails it if the environment variable
+// CARILLON_REQUIRE_TOOLS is set.
 func SkipWithout(t testing.TB, what, why string) {
 	t.Helper()
 	if os.Getenv(requiredEnv) != "" {

@@ -77,7 +77,6 @@ func value(t *testing.T, body *hclsyntax.Body, name string, vars map[string]cty.
 
 	v, diags := body.Attributes[name].Expr.Value(&hcl.EvalContext{Variables: vars, Functions: functions})
 	if diags.HasErrors() {
-
 		t.Fatal(diags)
 	}
 	return v
