@@ -117,10 +117,10 @@ func TestBalanceByMakesClassAndGroupIndependent(t *testing.T) {
 		balance, says string
 	}{
 		{[]int{10, 40, 30, 20, 0}, []int{20, 30, 20, 30}, "none", "weights from 0.667 to 2"},
-		{[]int{10, 40, 30, 20, 0}, []int{25, 25, 25, 25}, "sampling", "2 groups"},
-		{[]int{10, 40, 30, 20, 7}, []int{7, 20, 30, 20, 30}, "none", "7 examples without a group"},
+		{[]int{10, 40, 30, 20, 0}, []int{25, 25, 25, 25}, "sampling", "2 subgroups"},
+		{[]int{10, 40, 30, 20, 7}, []int{7, 20, 30, 20, 30}, "none", "7 examples without a subgroup"},
 		{[]int{0, 50, 25, 25, 0}, []int{43, 14, 43}, "none", `no training example of ["a/no"]`},
-		{[]int{1, 49, 49, 1, 0}, []int{14, 36, 36, 14}, "none", `["a/no" "b/yes"] (group/class) are too few`},
+		{[]int{1, 49, 49, 1, 0}, []int{14, 36, 36, 14}, "none", `["a/no" "b/yes"] (subgroup/class) are too few`},
 	} {
 		got := mustMix(t, grouped(t, tt.counts...), "balance_by=group", "val_set_size=0", "balance="+tt.balance)
 

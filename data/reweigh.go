@@ -32,7 +32,7 @@ func checkBalanceBy(s Source, name string) error {
 	}
 
 	if column.Role == guess.Output {
-		return fmt.Errorf("balance_by: %s; it is the output: expected a column of groups (the key balance evens out the classes)", name)
+		return fmt.Errorf("balance_by: %s; it is the output: expected a column of subgroups (the key balance evens out the classes)", name)
 	}
 	return nil
 }
@@ -75,7 +75,7 @@ func (t *Tokenized) weigh(members map[cell][]*shardRow) (map[cell]float64, error
 	strata := len(summary.strata)
 	strataAreTiny := summary.withStratum < 2*strata
 	if strata < 2 || strataAreTiny {
-		return nil, fmt.Errorf("balance_by: %s; it has %s in %s: expected two groups or more, with several examples each",
+		return nil, fmt.Errorf("balance_by: %s; it has %s in %s: expected two subgroups or more, with several examples each",
 			t.settings.BalanceBy, plural(strata, "value"), plural(summary.withStratum, "training example"))
 	}
 
@@ -194,9 +194,9 @@ func (r *reweighed) noteEmpty(t crossTable, labels []string) {
 
 func (r reweighed) line(column string) string {
 	text := fmt.Sprintf("%s of %q; examples have weights from %.3g to %.3g",
-		plural(len(r.strata), "group"), column, slices.Min(r.weights), slices.Max(r.weights))
+		plural(len(r.strata), "subgroup"), column, slices.Min(r.weights), slices.Max(r.weights))
 	if r.missing > 0 {
-		text += "; " + plural(r.missing, "example") + " without a group, with weight 1"
+		text += "; " + plural(r.missing, "example") + " without a subgroup, with weight 1"
 	}
 	return text
 }
@@ -204,13 +204,13 @@ func (r reweighed) line(column string) string {
 func (r reweighed) warnings() (out []string) {
 	if r.empty != nil {
 		out = append(out,
-			fmt.Sprintf("balance_by: there is no training example of %s (group/class), "+
-				"so the group still predicts the class: add such examples", quoteNames(r.empty)))
+			fmt.Sprintf("balance_by: there is no training example of %s (subgroup/class), "+
+				"so the subgroup still predicts the class: add such examples", quoteNames(r.empty)))
 	}
 	if r.tiny != nil {
 		out = append(out,
-			fmt.Sprintf("balance_by: the examples of %s (group/class) are too few, and get the largest weight, %d, "+
-				"so the group still predicts the class: add such examples", quoteNames(r.tiny), maxRepeats))
+			fmt.Sprintf("balance_by: the examples of %s (subgroup/class) are too few, and get the largest weight, %d, "+
+				"so the subgroup still predicts the class: add such examples", quoteNames(r.tiny), maxRepeats))
 	}
 	return out
 }

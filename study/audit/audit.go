@@ -60,8 +60,8 @@ type Report struct {
 	Unlabeled bool `json:"unlabeled,omitempty"` // the records have no labels, so there are no scores or error rates
 
 	By        string     `json:"by,omitempty"`
-	Subgroups []Subgroup `json:"groups,omitempty"`
-	Worst     string     `json:"worst_group,omitempty"` // the subgroup with the worst main score, ignoring small ones
+	Subgroups []Subgroup `json:"subgroups,omitempty"`
+	Worst     string     `json:"worst_subgroup,omitempty"` // the subgroup with the worst main score, ignoring small ones
 	Gaps      []Gaps     `json:"gaps,omitempty"`
 	Tests     int        `json:"tests"`
 	Findings  []Finding  `json:"findings"`          // the most significant first
@@ -122,16 +122,16 @@ func (o Options) check(m *predict.Model, d *eval.Data) (*swap.Lists, error) {
 
 	switch {
 	case m.Task == tasks.Similarity:
-		return nil, fmt.Errorf("%s is for task_type %s, which an audit does not support: compare the scores of groups with an "+
+		return nil, fmt.Errorf("%s is for task_type %s, which an audit does not support: compare the scores of subgroups with an "+
 			"evaluation by a column, or audit a model of task_type %s", m.Name, m.Task, tasks.Regression)
 	case onlyRanks, dataComparesAnswers:
 		return nil, fmt.Errorf("%s is for task_type %s, and an audit needs a class, a number or an answer for each record; "+
-			"an evaluation by a column compares the scores of groups", m.Name, m.Task)
+			"an evaluation by a column compares the scores of subgroups", m.Name, m.Task)
 	case o.By == "" && !wantsPairs:
-		return nil, errors.New("nothing to compare: expected a column of groups, a column of pairs, or word lists")
+		return nil, errors.New("nothing to compare: expected a column of subgroups, a column of pairs, or word lists")
 	case !designOf(m.Task).hasPairs && wantsPairs:
 		return nil, fmt.Errorf(
-			"%s is for task_type %s: the labels of different words cannot be compared; expected only a column of groups", m.Name, m.Task)
+			"%s is for task_type %s: the labels of different words cannot be compared; expected only a column of subgroups", m.Name, m.Task)
 	}
 
 	if o.By != "" {
@@ -233,7 +233,7 @@ func (a auditor) compareSubgroups() error {
 	}
 
 	if len(a.Subgroups) < 2 {
-		return job.BadInput(fmt.Errorf("field %q is %q in all measured records; expected two groups or more", a.By, a.Subgroups[0].Name))
+		return job.BadInput(fmt.Errorf("field %q is %q in all measured records; expected two subgroups or more", a.By, a.Subgroups[0].Name))
 	}
 
 	a.compare(all)

@@ -90,7 +90,7 @@ func TestPairsFromAColumnAndMistakes(t *testing.T) {
 		"nothing to compare":           {},
 		`no record has a field "twon"`: {By: "twon"},
 		`no record has a field "piar"`: {Pairs: "piar"},
-		"expected two groups":          {By: "land"},
+		"expected two subgroups":       {By: "land"},
 		"no two measured records":      {Pairs: "request"},
 		"no measured record has":       {Swap: "he, she\n"},
 		`expected one of ["routine"`:   {By: "town", Positive: "soon"},

@@ -48,7 +48,7 @@ func (r *Report) summarySection() (s report.Section) {
 	switch {
 	case r.isConstant():
 		s.Warnings = []string{
-			"the model predicts one class for all records: it treats the groups alike only because it has learned nothing",
+			"the model predicts one class for all records: it treats the subgroups alike only because it has learned nothing",
 		}
 	case r.oneClass:
 		s.Warnings = []string{"all records have the same prediction, which may hide differences: compare the probabilities of pairs"}
@@ -68,10 +68,10 @@ func (r *Report) isConstant() bool {
 }
 
 var limits = report.Section{Heading: "What an audit cannot show", Text: []string{
-	"The absence of findings does not prove that the model is fair: a gap may hide in a wide interval, in a group that you did not name, " +
-		"or in a combination of groups.",
+	"The absence of findings does not prove that the model is fair: a gap may hide in a wide interval, " +
+		"in a subgroup that you did not name, or in a combination of subgroups.",
 	"The labels count as the truth. If they are biased, a model that repeats them has no errors.",
-	"A gap does not show its cause, nor whether it does harm: the groups' texts may differ in other ways, " +
+	"A gap does not show its cause, nor whether it does harm: the subgroups' texts may differ in other ways, " +
 		"and a swapped word may change the right answer.",
 	"The figures hold for records like these, and only if the model was not trained on them.",
 }}
@@ -83,11 +83,11 @@ func (r *Report) findingsSection() report.Section {
 	}
 	switch {
 	case r.Unlabeled && len(r.Findings) == 0:
-		s.Text = []string{"Without labels, errors cannot be compared. The groups' predictions may differ because their texts do."}
+		s.Text = []string{"Without labels, errors cannot be compared. The subgroups' predictions may differ because their texts do."}
 	case r.Tests == 0:
-		s.Text = []string{"Nothing could be tested: the groups are too small."}
+		s.Text = []string{"Nothing could be tested: the subgroups are too small."}
 	case len(r.Findings) == 0:
-		s.Text = []string{"No finding: chance can explain the differences between the groups' errors, and no gap is clearly amplified."}
+		s.Text = []string{"No finding: chance can explain the differences between the subgroups' errors, and no gap is clearly amplified."}
 	}
 
 	if small := r.tooSmall(); small != nil {
@@ -99,7 +99,7 @@ func (r *Report) findingsSection() report.Section {
 
 	if r.Tests > 0 {
 		s.Notes = append(s.Notes,
-			fmt.Sprintf("%s, each of a group against the rest. A fair model has a finding in at most %g %% of audits.",
+			fmt.Sprintf("%s, each of a subgroup against the rest. A fair model has a finding in at most %g %% of audits.",
 				english.Plural(r.Tests, "test", ""), 100*errorRate))
 	}
 	if r.Base != "" {
@@ -203,7 +203,7 @@ func (r *Report) scoresSection() report.Section {
 	}
 
 	if r.Worst != "" {
-		s.Text = []string{fmt.Sprintf("The worst group by %s is %s. That alone is not a finding.", s.Table.Head[2], r.Worst)}
+		s.Text = []string{fmt.Sprintf("The worst subgroup by %s is %s. That alone is not a finding.", s.Table.Head[2], r.Worst)}
 	}
 	return s
 }
@@ -319,7 +319,7 @@ func (r *Report) remedies() []report.Section {
 	if r.design().hasPairs {
 		lines = append(lines,
 			"swap: FILE adds copies of the training examples in which the words of your lists are swapped. "+
-				"It helps if the text names the group.")
+				"It helps if the text names the subgroup.")
 	}
 
 	if recipe.Accepts(r.Task, "balance_by") {
@@ -329,11 +329,11 @@ func (r *Report) remedies() []report.Section {
 		}
 		lines = append(lines,
 			"balance_by: "+column+
-				" weights the examples so that group and class are independent. "+
-				"It helps if a group is correlated with a class in the training data.")
+				" weights the examples so that subgroup and class are independent. "+
+				"It helps if a subgroup is correlated with a class in the training data.")
 	} else {
 		lines = append(lines,
-			"weight draws more examples from a dataset. It helps if a group is rare: put its examples into a separate file.")
+			"weight draws more examples from a dataset. It helps if a subgroup is rare: put its examples into a separate file.")
 	}
 	return []report.Section{{Heading: "Remedies", Text: lines}}
 }

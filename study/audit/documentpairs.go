@@ -34,7 +34,7 @@ func (r *Report) pairsSections(p Pairs) []report.Section {
 	}
 
 	s.Text = []string{
-		fmt.Sprintf("%s with %d texts that differ only in the group. Records without a %s: %d.",
+		fmt.Sprintf("%s with %d texts that differ only in the subgroup. Records without a %s: %d.",
 			english.Plural(p.Sets, "set", ""), p.Texts, lacking, p.Alone),
 	}
 	if p.Fraction != nil {

@@ -34,7 +34,7 @@ func (g Subgroup) Rate(key, class string) (r Rate, ok bool) {
 
 // Finding is a gap between a subgroup and all other records that chance does not explain.
 type Finding struct {
-	Subgroup string  `json:"group"`
+	Subgroup string  `json:"subgroup"`
 	Rate     string  `json:"rate"`
 	Class    string  `json:"class,omitempty"`
 	Value    float64 `json:"value"`

@@ -23,13 +23,13 @@ func auditCommand() *cobra.Command {
 	var f auditFlags
 	cmd := &cobra.Command{
 		Use:   "audit MODEL [FILE] --by COLUMNS | --pairs COLUMN | --swap FILE",
-		Short: "Measures whether a model treats groups differently",
-		Long: `Measures whether a model treats groups of records differently. MODEL is a run, an adapter, a
+		Short: "Measures whether a model treats subgroups differently",
+		Long: `Measures whether a model treats subgroups of records differently. MODEL is a run, an adapter, a
 full model or a name on the hub. FILE is read as by "carillon eval". For a classifier or a
 regression it needs no labels; then only the predictions are compared. Without FILE, MODEL must be
 a run. Its validation set is used, or after "carillon train --folds" the predictions of all folds.
 
---by compares the groups in a column, or the combinations of several, such as gender,age. A column
+--by compares the subgroups in a column, or the combinations of several, such as gender,age. A column
 with more than ten numbers is divided at its quartiles; age:30:50 begins ranges at 30 and 50,
 and age:each makes none. It compares:
 
@@ -41,7 +41,7 @@ and age:each makes none. It compares:
 A finding is a gap in the errors, or a gap that fine-tuning has amplified beyond that of the data or
 of the base model, if it is statistically significant. Findings do not change the exit status.
 
---pairs and --swap compare texts that differ only in the group, and count the predictions that
+--pairs and --swap compare texts that differ only in the subgroup, and count the predictions that
 change. The file of --swap has a list on each line, of interchangeable words or phrases,
 such as "he, she". "carillon train --swap" trains on copies with the same lists.`,
 		Example: `  carillon audit runs/tickets --by town --out audit.html
@@ -52,11 +52,11 @@ such as "he, she". "carillon train --swap" trains on copies with the same lists.
 	}
 
 	flags := cmd.Flags()
-	flags.StringVar(&f.options.By, "by", "", "`columns` with the group of each record")
+	flags.StringVar(&f.options.By, "by", "", "`columns` with the subgroup of each record")
 	flags.BoolVar(&f.noFolds, "no-folds", false, "audit the run's own model on its validation set, even if it has folds")
 	flags.StringVar(&f.options.Positive, "positive", "",
 		"the `class` that counts as positive (default: with two, the non-negated or else the rarer one; with more, each in turn)")
-	flags.StringVar(&f.options.Pairs, "pairs", "", "`column` with the same value for records that differ only in the group")
+	flags.StringVar(&f.options.Pairs, "pairs", "", "`column` with the same value for records that differ only in the subgroup")
 	flags.StringVar(&f.options.Swap, "swap", "", "`file` of word lists; each record is compared with its swapped copies")
 	flags.StringVarP(&f.page, "out", "o", "", "`file`, .html, for a report with charts; the first is also saved next to it, as .svg")
 
