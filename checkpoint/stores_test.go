@@ -23,7 +23,7 @@ func onEveryStore(t *testing.T, test func(t *testing.T, empty func() objstore.St
 	}
 
 	t.Run("memory", func(t *testing.T) { test(t, func() objstore.Store { return &objstore.Mem{} }) })
-	t.Run("folder", func(t *testing.T) { test(t, at(t, func() string { return t.TempDir() })) })
+	t.Run("directory", func(t *testing.T) { test(t, at(t, func() string { return t.TempDir() })) })
 	t.Run("bucket", func(t *testing.T) {
 		server := s3test.Start(t, false)
 		n := 0

@@ -14,7 +14,7 @@ import (
 
 // Dataset is one source of examples.
 type Dataset struct {
-	// Path is a file, a glob pattern with * and ?, a directory of files or of class folders, or the name of a dataset on the
+	// Path is a file, a glob pattern with * and ?, a directory of files or of class directories, or the name of a dataset on the
 	// Hugging Face Hub (USER/NAME or USER/NAME@REVISION).
 	Path string `json:"path"`
 	// Type is the type of the records: completion, prompt_completion, alpaca, preference, chat_preference, prompt,

@@ -67,7 +67,7 @@ func (l Local) checkFit(ctx context.Context, t *training) error {
 	case len(l.Drills) > 0:
 		return fmt.Errorf("method %s has no nodes that a drill could kill", t.spec.Method)
 	case !open.IsLocal(t.spec.Store):
-		return fmt.Errorf("store: %s; method %s caches its results in a folder: name a folder, or omit the key",
+		return fmt.Errorf("store: %s; method %s caches its results in a directory: name a directory, or omit the key",
 			t.spec.Store, t.spec.Method)
 	}
 	return nil

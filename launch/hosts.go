@@ -38,7 +38,7 @@ type Hosts struct {
 }
 
 // ErrNoStore is in the chain of the error if Hosts has no store.
-var ErrNoStore = errors.New("store is missing: s3://BUCKET/PREFIX, or a folder that all machines see")
+var ErrNoStore = errors.New("store is missing: s3://BUCKET/PREFIX, or a directory that all machines see")
 
 func (h Hosts) store(_ context.Context, spec job.Spec) (string, error) {
 	// The machines of a Slurm allocation share the current directory.

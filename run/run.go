@@ -179,7 +179,7 @@ func RecordExport(dir, sha256 string) error {
 func (r *Run) Result() (string, error) {
 	if r.Export != "" {
 		if _, err := os.Stat(r.Export); err != nil {
-			return "", job.BadInput(fmt.Errorf("%s: %w: its folder %s is gone", r.Dir, ErrNoResult, r.Files.Export))
+			return "", job.BadInput(fmt.Errorf("%s: %w: its directory %s is gone", r.Dir, ErrNoResult, r.Files.Export))
 		}
 		return r.Export, nil
 	}

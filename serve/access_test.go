@@ -133,7 +133,7 @@ func TestOtherAddressesNeedTLSAndAKey(t *testing.T) {
 
 	if _, err := Listen(t.Context(), env, Config{Listen: "127.0.0.1:0", Dir: c.Dir}); err == nil ||
 		!strings.Contains(err.Error(), "another server") {
-		t.Errorf("a second server in the folder: %v", err)
+		t.Errorf("a second server in the directory: %v", err)
 	}
 }
 

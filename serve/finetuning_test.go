@@ -301,7 +301,7 @@ func TestFiles(t *testing.T) {
 	s = startWith(t, s.config)
 	if got := s.ids("/v1/files"); !slices.Equal(got, ids[1:]) ||
 		len(testtool.NamesIn(t, filepath.Join(s.config.Dir, "files"))) != len(got) {
-		t.Errorf("%v, want %v, and no other folders", got, ids[1:])
+		t.Errorf("%v, want %v, and no other directories", got, ids[1:])
 	}
 }
 

@@ -55,12 +55,12 @@ func TestAFolderOfRunsIsListed(t *testing.T) {
 	s.shows("/?q=stopped+data.jsonl", ">halted<", "<td>data.jsonl<", "<td>"+filepath.Base(base.Path)+"<", saved)
 
 	if !strings.Contains(s.log(), "notes") {
-		t.Errorf("the operator is not told of the folder that is no run: %s", s.log())
+		t.Errorf("the operator is not told of the directory that is no run: %s", s.log())
 	}
 
 	empty := Config{Listen: "127.0.0.1:0", Dir: t.TempDir(), Models: []carillon.NamedModel{{Path: t.TempDir()}}}
 	if _, err := Listen(t.Context(), env, empty); err == nil || !strings.Contains(err.Error(), "contains no runs") {
-		t.Errorf("an empty folder gives %v", err)
+		t.Errorf("an empty directory gives %v", err)
 	}
 }
 

@@ -284,7 +284,7 @@ func TestBuildRefuses(t *testing.T) {
 
 func TestBuildIntoAMissingFolder(t *testing.T) {
 	if _, err := Build(filepath.Join(t.TempDir(), "no", "data.shard"), texts, pairs(5)); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("err = %v; want one that says the folder does not exist", err)
+		t.Errorf("err = %v; want one that says the directory does not exist", err)
 	}
 }
 
@@ -302,7 +302,7 @@ func TestBuildOnAFullDisk(t *testing.T) {
 			t.Errorf("err = %v; want one that says the disk is full, and the path", err)
 		}
 		if left, _ := os.ReadDir(dir); len(left) != 1 {
-			t.Errorf("%v in the folder, want the old shard alone", left)
+			t.Errorf("%v in the directory, want the old shard alone", left)
 		}
 
 		s, err := Open(path)

@@ -23,7 +23,7 @@ func must(t *testing.T, err error) {
 
 // eachStore runs a test with a directory and with a bucket.
 func eachStore(t *testing.T, test func(*testing.T, objstore.Store)) {
-	t.Run("folder", func(t *testing.T) {
+	t.Run("directory", func(t *testing.T) {
 		store, err := dir.Open(t.TempDir())
 		must(t, err)
 		test(t, store)

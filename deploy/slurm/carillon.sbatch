@@ -1,7 +1,7 @@
 #!/bin/bash
 # Trains a recipe on the machines of an allocation:
 #   sbatch --nodes=8 --gpus-per-node=4 deploy/slurm/carillon.sbatch recipe.yaml [flags of carillon launch]
-# All machines must see the store. Unless the recipe or --store names one, it is the folder carillon-store in the current directory.
+# All machines must see the store. Unless the recipe or --store names one, it is the directory carillon-store in the current directory.
 # Each machine gets the cores and the memory below. A dry run of the recipe prints what it needs; pass --cpus-per-task and --mem to sbatch.
 #SBATCH --job-name=carillon
 #SBATCH --nodes=4

@@ -32,7 +32,7 @@ func Root() (string, error) {
 	// The directory must be private, because it will hold native code that Carillon loads.
 	dir := filepath.Join(os.TempDir(), fmt.Sprint("carillon-cache-", os.Getuid()))
 	if err := makePrivateDir(dir); err != nil {
-		return "", fmt.Errorf("there is no folder for the cache: %w; set XDG_CACHE_HOME to a writable folder", err)
+		return "", fmt.Errorf("there is no directory for the cache: %w; set XDG_CACHE_HOME to a writable directory", err)
 	}
 	return dir, nil
 }

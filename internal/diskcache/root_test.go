@@ -22,13 +22,13 @@ func TestRootIsTemporaryIfTheHomeIsReadOnly(t *testing.T) {
 	t.Setenv("HOME", os.DevNull)
 	dir, err := Root()
 	if err != nil || filepath.Dir(dir) != temporary || !IsPrivate(dir) {
-		t.Fatalf("without: %q, %v; want a private folder in %s", dir, err, temporary)
+		t.Fatalf("without: %q, %v; want a private directory in %s", dir, err, temporary)
 	}
 
 	if err := os.Chmod(dir, 0o777); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Root(); err == nil || !strings.Contains(err.Error(), "XDG_CACHE_HOME") {
-		t.Errorf("with a folder that others can write: error %v, want one that names the variable", err)
+		t.Errorf("with a directory that others can write: error %v, want one that names the variable", err)
 	}
 }

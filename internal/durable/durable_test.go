@@ -10,7 +10,7 @@ import (
 )
 
 func TestWriteFileReplacesAndKeepsSecrets(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "new", "folder")
+	dir := filepath.Join(t.TempDir(), "new", "directory")
 	if err := MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -71,6 +71,6 @@ func TestWhatIsNotSyncedGetsNoName(t *testing.T) {
 		t.Errorf("Rename: %.100v, want the error of the sync", err)
 	}
 	if _, err := os.Stat(to); err == nil {
-		t.Error("the folder has its new name")
+		t.Error("the directory has its new name")
 	}
 }

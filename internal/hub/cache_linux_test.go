@@ -69,7 +69,7 @@ func TestAReadOnlyCache(t *testing.T) {
 	check(t, os.RemoveAll(filepath.Join(dir, "../../trees")))
 	testtool.Deny(t, unix.SYS_MKDIRAT, unix.EROFS)
 	locate(t, "me/bell")
-	wantError(t, "me/other", "set HF_HUB_CACHE to a writable folder")
+	wantError(t, "me/other", "set HF_HUB_CACHE to a writable directory")
 }
 
 func denyLocksAndLinks(t *testing.T) {

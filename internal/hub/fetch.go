@@ -132,7 +132,7 @@ func (s *Snapshot) fetch(ctx context.Context, files []file, progress io.Writer) 
 	case isRequestError(err):
 		return fmt.Errorf("%s, and %w", problem, s.repo.explain(s.client.Endpoint, err))
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
-		return fmt.Errorf("%s, and is not writable (%w); set HF_HUB_CACHE to a writable folder, "+
+		return fmt.Errorf("%s, and is not writable (%w); set HF_HUB_CACHE to a writable directory, "+
 			"or HF_HUB_OFFLINE=1 if the cache has an older version", problem, err)
 	default:
 		return err

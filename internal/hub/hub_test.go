@@ -68,7 +68,7 @@ func TestAModelIsFetchedOnce(t *testing.T) {
 	}
 
 	if got, commit := hub.Portable(dir), filepath.Base(dir); got != "me/bell@"+commit || locate(t, got) != dir {
-		t.Errorf("the folder is %q by name", got)
+		t.Errorf("the directory is %q by name", got)
 	}
 
 	s.Requests()

@@ -89,7 +89,7 @@ func (c Client) cached(r Repo) (*Snapshot, error) {
 	s := c.snapshot(r, c.readRef(r))
 	if s.commit == "" || !exists(s.Dir) {
 		return nil, fmt.Errorf("it is not in the cache %s; download it on a machine with network access, "+
-			"and copy its folder %s into this cache", c.Cache, filepath.Base(c.repoDir(r)))
+			"and copy its directory %s into this cache", c.Cache, filepath.Base(c.repoDir(r)))
 	}
 
 	s.files, s.listingErr = c.readListing(r, s.commit)

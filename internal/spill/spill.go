@@ -65,6 +65,6 @@ func (k *Keeper) keep(b []byte) []byte {
 
 func explain(err error) error {
 	return fmt.Errorf(
-		"the data is too large for memory, and cannot be kept on disk: %w; free space in %s, or set XDG_CACHE_HOME to another folder",
+		"the data is too large for memory, and cannot be kept on disk: %w; free space in %s, or set XDG_CACHE_HOME to another directory",
 		err, directory())
 }

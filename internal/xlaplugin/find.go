@@ -44,7 +44,7 @@ func SystemDir() (string, error) {
 	}
 
 	if filepath.Base(filepath.Dir(program)) != "bin" {
-		return "", fmt.Errorf("%s is not in a folder named bin, such as /usr/local/bin", program)
+		return "", fmt.Errorf("%s is not in a directory named bin, such as /usr/local/bin", program)
 	}
 	return filepath.Join(lib, "carillon", "xla"), nil
 }

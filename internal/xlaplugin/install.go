@@ -146,7 +146,7 @@ var ErrOffline = errcode.New(errcode.Offline, "offline mode is on")
 
 func (in Installer) missingWheelsError() error {
 	if info, err := os.Stat(in.wheelDir); err != nil || !info.IsDir() {
-		return fmt.Errorf("%s is not a folder; expected one with the wheels of %s", in.wheelDir, in.description)
+		return fmt.Errorf("%s is not a directory; expected one with the wheels of %s", in.wheelDir, in.description)
 	}
 
 	var files, requirements []string
@@ -173,7 +173,7 @@ func (in Installer) hint() string {
 // releases the lock of a process that dies.
 func (in Installer) lock(ctx context.Context) (unlock func(), err error) {
 	if err := os.MkdirAll(in.dir, 0o755); err != nil {
-		return nil, fmt.Errorf("make the folder for %s: %w", in.description, err)
+		return nil, fmt.Errorf("make the directory for %s: %w", in.description, err)
 	}
 
 	l := flock.New(filepath.Join(in.dir, "lock"))
@@ -183,7 +183,8 @@ func (in Installer) lock(ctx context.Context) (unlock func(), err error) {
 		_, err = l.TryLockContext(ctx, 50*time.Millisecond)
 	}
 	if filesystem.LacksLocks(err) {
-		return nil, fmt.Errorf("the file system of %s has no file locks (%w); set XDG_CACHE_HOME to a folder on another one", in.dir, err)
+		return nil, fmt.Errorf("the file system of %s has no file locks (%w); set XDG_CACHE_HOME to a directory on another one",
+			in.dir, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("lock %s: %w", l.Path(), err)

@@ -316,7 +316,7 @@ func TestAFileInPlaceOfTheCacheFolderIsAnError(t *testing.T) {
 	r := newRegistry(t)
 	put(t, r.dir, nil)
 	_, err := r.Run(t.Context())
-	wantError(t, err, "make the folder for a small plugin", r.dir)
+	wantError(t, err, "make the directory for a small plugin", r.dir)
 }
 
 func TestPlatformsWithoutAWheelAreNamed(t *testing.T) {

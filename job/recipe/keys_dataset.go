@@ -17,7 +17,7 @@ func datasetKeys() []key {
 			name: "datasets.path",
 			doc:  "required",
 			checkEntry: ofEntry(func(d job.Dataset) string {
-				return when(d.Path == "", "missing; expected a file, a folder or the name of a dataset")
+				return when(d.Path == "", "missing; expected a file, a directory or the name of a dataset")
 			}),
 			remote: noValue,
 		},

@@ -122,7 +122,7 @@ func (o Options) cacheDir() (dir string, err error) {
 	}
 
 	if dir, err = filepath.Abs(dir); err != nil {
-		return "", fmt.Errorf("cache folder: %w", err)
+		return "", fmt.Errorf("cache directory: %w", err)
 	}
 	return dir, nil
 }

@@ -53,7 +53,7 @@ func TestProgramCacheRefuses(t *testing.T) {
 		}},
 		{"an empty file", func(path string) error { return os.Truncate(path, 0) }},
 		{"a file that others can write", func(path string) error { return os.Chmod(path, 0o666) }},
-		{"a folder that others can write", func(path string) error { return os.Chmod(filepath.Dir(path), 0o777) }},
+		{"a directory that others can write", func(path string) error { return os.Chmod(filepath.Dir(path), 0o777) }},
 		{"a link", func(path string) error {
 			if err := os.Rename(path, path+".moved"); err != nil {
 				return err

@@ -161,7 +161,7 @@ func openRange(f *os.File, key string, off, n int64) (io.ReadCloser, objstore.In
 		return nil, objstore.Info{}, err
 	}
 	if !stat.Mode().IsRegular() {
-		return nil, objstore.Info{}, fmt.Errorf("get %s: this is a folder, not an object: %w", key, objstore.ErrNotExist)
+		return nil, objstore.Info{}, fmt.Errorf("get %s: this is a directory, not an object: %w", key, objstore.ErrNotExist)
 	}
 
 	info := objstore.Info{Size: stat.Size()}
@@ -366,6 +366,6 @@ func (s *Store) explain(op string, err error) error {
 
 // unsupported returns the error for a feature that the store's file system lacks.
 func unsupported(feature string, cause error) error {
-	return fmt.Errorf("%w: the file system has no %s (%v); set store to a folder on another file system, or to a bucket",
+	return fmt.Errorf("%w: the file system has no %s (%v); set store to a directory on another file system, or to a bucket",
 		errors.ErrUnsupported, feature, cause)
 }

@@ -39,8 +39,8 @@ func TestPermissions(t *testing.T) {
 	}{
 		{name: "a private umask", umask: 0o077, parent: 0o777, folder: 0o700, file: 0o600},
 		{name: "a group's umask", umask: 0o002, parent: 0o755, folder: 0o775, file: 0o664},
-		{name: "a group's folder", umask: 0o077, parent: fs.ModeSetgid | 0o775, folder: 0o770, file: 0o660},
-		{name: "a folder that the group only reads", umask: 0o022, parent: fs.ModeSetgid | 0o755, folder: 0o755, file: 0o644},
+		{name: "a group's directory", umask: 0o077, parent: fs.ModeSetgid | 0o775, folder: 0o770, file: 0o660},
+		{name: "a directory that the group only reads", umask: 0o022, parent: fs.ModeSetgid | 0o755, folder: 0o755, file: 0o644},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			defer syscall.Umask(syscall.Umask(tt.umask))

@@ -48,7 +48,7 @@ func parse(address string) (remoteStore, error) {
 
 	// Quote only the scheme in the error, because the rest of the address may contain credentials.
 	scheme, _, _ := strings.Cut(address, "://")
-	return remoteStore{}, fmt.Errorf("address starts with %s://; expected a folder, or an address that starts with %s",
+	return remoteStore{}, fmt.Errorf("address starts with %s://; expected a directory, or an address that starts with %s",
 		scheme, strings.Join(slices.Sorted(maps.Keys(remoteStores)), " or "))
 }
 

@@ -87,7 +87,7 @@ func (c *Catalog) addRunsIn(ctx context.Context, dir carillon.NamedModel) error 
 			dir.Path)
 	}
 	if len(others) > 0 {
-		c.env.Note(fmt.Sprintf("these folders in %s are not runs, and are not served: %s", dir.Path, strings.Join(others, ", ")))
+		c.env.Note(fmt.Sprintf("these directories in %s are not runs, and are not served: %s", dir.Path, strings.Join(others, ", ")))
 	}
 	return nil
 }

@@ -31,8 +31,8 @@ import (
 var (
 	names     = flag.String("targets", "l4,a100,h100", "the devices")
 	set       = flag.String("set", "tiny", "the cases, unless some are given: short, tiny or real")
-	out       = flag.String("out", "out/accelerators", "folder for the programs; those that are there are not compiled again")
-	yardstick = flag.String("yardstick", "", "measure the programs that yardstick.py has written to this folder, instead of any case")
+	out       = flag.String("out", "out/accelerators", "directory for the programs; those that are there are not compiled again")
+	yardstick = flag.String("yardstick", "", "measure the programs that yardstick.py has written to this directory, instead of any case")
 )
 
 func main() {

@@ -74,7 +74,7 @@ package index in ` + xlaplugin.IndexEnv + `, or from the public Python package i
 	}
 
 	jsonFlag(cmd)
-	cmd.Flags().StringVar(&from, "from", "", "`source` of the wheels: a folder, or the URL of a Python package index")
+	cmd.Flags().StringVar(&from, "from", "", "`source` of the wheels: a directory, or the URL of a Python package index")
 	cmd.Flags().BoolVar(&global, "global", false,
 		"install for all users: in PREFIX/lib/carillon, if this program is in PREFIX/bin (default: in your cache)")
 	return cmd

@@ -94,7 +94,7 @@ key of the certificate authority.`,
 
 	f.add(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&settings.Store, "store", "", "`address` of the object store: s3://BUCKET/PREFIX, or a group's folder on all hosts")
+	flags.StringVar(&settings.Store, "store", "", "`address` of the object store: s3://BUCKET/PREFIX, or a group's directory on all hosts")
 	flags.StringVar(&envFile, "env-file", "", "`file` with lines of NAME=VALUE for the services, such as the store's credentials")
 	flags.StringVar(&nodeEnvFile, "node-env-file", "", "`file` that the nodes get instead of --env-file")
 	return cmd

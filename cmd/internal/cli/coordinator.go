@@ -59,7 +59,7 @@ coordinators only. Except on loopback a certificate is needed (carillon cluster 
 		"`host` at which others reach this coordinator (default: its address as the others see it)")
 	flags.StringVar(&f.join, "coordinators", "", "the first coordinators, this one included: `host` or host:port, separated by commas")
 	flags.StringVar(&f.dir, "dir", "", "`directory` for the ledger and the metrics of this coordinator; do not share it")
-	flags.StringVar(&f.store, "store", "", "`address` of the object store: s3://BUCKET/PREFIX, or a folder that all machines share")
+	flags.StringVar(&f.store, "store", "", "`address` of the object store: s3://BUCKET/PREFIX, or a directory that all machines share")
 	flags.StringVar(&f.metrics, "metrics", "", "`host:port` for /metrics, /healthz and /readyz, over plain HTTP (default: none)")
 
 	f.cert.add(cmd)

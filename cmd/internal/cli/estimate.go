@@ -25,7 +25,7 @@ func estimateCommand() *cobra.Command {
 		Short: "Estimates a job's memory, time and cost on other machines",
 		Example: `  carillon estimate recipe.yaml --hardware 8xH100 --price 20
   carillon estimate recipe.yaml --hardware 8xH100 --nodes 2 --link 100Gbit`,
-		Long: `The figures are computed from data sheets, and nothing is trained. The base model may be a folder
+		Long: `The figures are computed from data sheets, and nothing is trained. The base model may be a directory
 with only its config.json and its tokenizer. For this machine, use "carillon train --dry-run".`,
 		Args: oneRecipe,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },

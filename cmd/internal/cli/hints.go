@@ -96,7 +96,7 @@ var hints = []struct {
 	{isType[*carillon.TooLargeError], "--force starts it anyway"},
 }
 
-const installHint = "carillon backend install also takes a folder of wheels, or your own package index"
+const installHint = "carillon backend install also takes a directory of wheels, or your own package index"
 
 // wraps returns a function that reports whether an error wraps target.
 func wraps(target error) func(error) bool {

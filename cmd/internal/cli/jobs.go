@@ -45,8 +45,8 @@ func printJobs(w io.Writer, all []api.JobSummary) {
 
 func removeJobCommand() *cobra.Command {
 	return jobVerb("remove JOB", "Removes an ended job from the list",
-		`Its checkpoints stay in the store, in the folder with the
-job's id. Delete that folder if you no longer need them, or to give the name to another job.`,
+		`Its checkpoints stay in the store, in the directory with the
+job's id. Delete that directory if you no longer need them, or to give the name to another job.`,
 		func(cmd *cobra.Command, c *client.Client, id job.ID) error {
 			return c.Forget(cmd.Context(), id)
 		})

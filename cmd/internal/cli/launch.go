@@ -39,7 +39,7 @@ ssh must work without a password, and the machines must reach each other by the 
 file. Inside a Slurm allocation no host file is needed: srun starts everything. For hosts
 with another architecture or system than this machine's, pass their program with --program.
 
-The store is a bucket, or a folder that all machines share. Ctrl-C and SIGTERM end the job
+The store is a bucket, or a directory that all machines share. Ctrl-C and SIGTERM end the job
 with a checkpoint; --resume continues from it, also on other machines.
 
 The result has the same hash as with carillon train. A job uses at most as many nodes as

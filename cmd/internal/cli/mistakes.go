@@ -91,7 +91,7 @@ var adviceByCommand = map[string]string{
 	"reproduce --data":      "use --set datasets.0.path=FILE",
 	"reproduce --init-from": "use --set init_from=DIRECTORY",
 	"pull --repo-type":      "pull takes models; carillon train NAME --base MODEL downloads a dataset itself",
-	"pull --local-dir":      "omit it: pull prints the model's folder in the cache, which HF_HOME moves",
+	"pull --local-dir":      "omit it: pull prints the model's directory in the cache, which HF_HOME moves",
 	"pull --token":          useToken,
 	"pull --revision":       "write NAME@REVISION",
 	"chat --template":       "use --generation chat_template=NAME",

@@ -235,7 +235,7 @@ func filesWithAdvice() []publishedFile {
 				each(",", func(i int) string { return filled(`["{S}?", "{alarm|timer}"]`, i) }) + "]}",
 		},
 		{
-			name: "splits in folders", path: "imdb", asks: []string{"80 classification text -> label"},
+			name: "splits in directories", path: "imdb", asks: []string{"80 classification text -> label"},
 			files: classDirs("train/pos", "train/neg", "test/pos"),
 		},
 		{

@@ -11,7 +11,7 @@ func pullCommand() *cobra.Command {
 		Use:   "pull NAME",
 		Short: "Downloads a model or an adapter from the Hugging Face Hub",
 		Long: `Downloads a model or an adapter from the Hugging Face Hub into the cache that Python's
-libraries use, and prints its folder. The commands that use a model also take such a name, and download missing files automatically.
+libraries use, and prints its directory. The commands that use a model also take such a name, and download missing files automatically.
 
 NAME is USER/NAME, or USER/NAME@REVISION for a branch, a tag or a commit. HF_ENDPOINT,
 HF_TOKEN, HF_HOME and HF_HUB_OFFLINE mean what they do in Python.`,

@@ -113,7 +113,7 @@ func (f recipeFlags) planOf(cmd *cobra.Command, env carillon.Env, recipe carillo
 
 func loadRecipe(path string) (carillon.Recipe, error) {
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		return carillon.Recipe{}, fmt.Errorf("%s is not the directory of a run: it has no %s; for a folder of data, add --base MODEL",
+		return carillon.Recipe{}, fmt.Errorf("%s is not the directory of a run: it has no %s; for a directory of data, add --base MODEL",
 			path, run.RecordFile)
 	}
 

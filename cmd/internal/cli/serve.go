@@ -31,7 +31,7 @@ func serveCommand() *cobra.Command {
 		Use:   "serve MODEL...",
 		Short: "Serves models and fine-tuning with OpenAI's API, and a web UI",
 		Long: `Serves models with OpenAI's API, accepts fine-tuning jobs for them, and has a web UI for runs
-and machines. A MODEL is a run, an adapter, a folder of runs, a model or a name on the Hugging Face Hub; NAME=MODEL
+and machines. A MODEL is a run, an adapter, a directory of runs, a model or a name on the Hugging Face Hub; NAME=MODEL
 gives it another name. The base model of a run is served, too. Clients can query and fine-tune these
 models and the results of their jobs, and no others. Adapters share one copy of their base.
 
@@ -89,7 +89,7 @@ func (b *byteSize) String() string { return strconv.FormatInt(int64(*b), 10) }
 func (*byteSize) Type() string { return "size" }
 
 func serverDirFlag(cmd *cobra.Command, dir *string) {
-	cmd.Flags().StringVar(dir, "dir", "runs/"+models.ServerDir, "the server's `folder`, for uploads, jobs and keys")
+	cmd.Flags().StringVar(dir, "dir", "runs/"+models.ServerDir, "the server's `directory`, for uploads, jobs and keys")
 }
 
 func (f serveFlags) run(cmd *cobra.Command, args []string) (err error) {

@@ -26,7 +26,7 @@ type storeFlags struct {
 
 func (f *storeFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&f.Store, "store", "", "`address` of the checkpoints: a folder, or s3://BUCKET/PREFIX (default: the run's)")
+	flags.StringVar(&f.Store, "store", "", "`address` of the checkpoints: a directory, or s3://BUCKET/PREFIX (default: the run's)")
 	flags.StringVar((*string)(&f.Job), "job", "", "`id` of the job, if the store holds several; NAME@OWNER for another user's")
 }
 
@@ -67,7 +67,7 @@ other's checkpoints; some S3 servers accept the conditions and ignore them. The 
 about 9 MB under store-check/ and removes them. carillon train runs the same test before it
 starts.
 
-An address is a folder, or a bucket and prefix on S3:
+An address is a directory, or a bucket and prefix on S3:
 
   s3://BUCKET/PREFIX?endpoint=https://HOST:PORT&region=NAME&path_style=true
   s3://BUCKET/PREFIX?sse=aws:kms&sse_kms_key_id=ID

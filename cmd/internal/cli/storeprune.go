@@ -49,7 +49,7 @@ func pruneStore(cmd *cobra.Command, address string, opts inputs.PruneOptions) er
 	// Opening a local store would create its directory, so check first that it exists.
 	if open.IsLocal(address) {
 		if _, err := os.Stat(address); err != nil {
-			return fmt.Errorf("there is no store %s; expected a folder, or s3://BUCKET/PREFIX: %w", address, err)
+			return fmt.Errorf("there is no store %s; expected a directory, or s3://BUCKET/PREFIX: %w", address, err)
 		}
 	}
 

@@ -51,7 +51,7 @@ SHA-256 on any number of nodes, resumed or not.`,
 	flags.BoolVar(&f.findLR, "find-lr", false, "try several learning rates first")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "print all settings and the memory needed")
 	flags.BoolVar(&f.local.Force, "force", false, forceUsage)
-	keyFlag(cmd, "store", "store", "`address` for checkpoints: a folder, or s3://BUCKET/PREFIX")
+	keyFlag(cmd, "store", "store", "`address` for checkpoints: a directory, or s3://BUCKET/PREFIX")
 	nodesFlag(cmd)
 	flags.StringVar(&f.drill, "drill", "", drillUsage)
 	spotFlag(cmd, &f.spot)

@@ -295,7 +295,7 @@ func (d *demo) check(three, one *carillon.Run) error {
 	before, after, _ := losses(three)
 	switch {
 	case !same:
-		return fmt.Errorf("the two adapters differ: this is a bug; please report it, with the folder %s", d.Out)
+		return fmt.Errorf("the two adapters differ: this is a bug; please report it, with the directory %s", d.Out)
 	case !d.chat && after >= before: // A chat model is judged by its answers, not by its loss.
 		return fmt.Errorf("the validation loss did not fall: %.4f -> %.4f %s", before, after, three.NotEvaluated)
 	}

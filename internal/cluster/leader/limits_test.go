@@ -153,7 +153,7 @@ func TestMetricsLeaveWithTheirJob(t *testing.T) {
 		}
 
 		if files, err := os.ReadDir(l.cfg.OutputDir); err != nil || len(files) != 2 || !strings.HasPrefix(files[1].Name(), "kept.") {
-			t.Errorf("the folder has %v, %v; want the files of the last job and the listed one", files, err)
+			t.Errorf("the directory has %v, %v; want the files of the last job and the listed one", files, err)
 		}
 	})
 }

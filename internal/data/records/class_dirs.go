@@ -35,7 +35,7 @@ func openClassDirs(d job.Dataset, entries []fs.DirEntry) (rowReader, error) {
 		return nil, nil
 	}
 	if train, other := trainAndOther(subdirs); train != "" && other != "" {
-		return nil, splitsError("folders", train, other, filepath.Join(d.Path, train))
+		return nil, splitsError("directories", train, other, filepath.Join(d.Path, train))
 	}
 
 	c := &classDirs{file: &File{Name: filepath.Base(d.Path)}, root: d.Path, encoding: d.Encoding}
@@ -62,9 +62,9 @@ func openClassDirs(d job.Dataset, entries []fs.DirEntry) (rowReader, error) {
 		return nil, err
 	}
 
-	c.file.note("each file is a record, and the name of its folder is its label")
+	c.file.note("each file is a record, and the name of its directory is its label")
 	if len(unread) > 0 {
-		c.file.note("not read, because only the text files in the class folders are: %s", firstAndCount(unread))
+		c.file.note("not read, because only the text files in the class directories are: %s", firstAndCount(unread))
 	}
 	return c, checkKeys(c.file.Name, "text", "encoding", d)
 }

@@ -33,7 +33,7 @@ func TestClassFolders(t *testing.T) {
 
 	checkRead(t, job.Dataset{Path: root},
 		"file|text|label / bad/1.txt|a\tb\nc\td|bad / bad/2.txt||bad / good/17|café|good / unsup/1.txt|so so|",
-		"the name of its folder is its label", "README.txt and 1 more file", "Windows-1252", "the texts in unsup have no label")
+		"the name of its directory is its label", "README.txt and 1 more file", "Windows-1252", "the texts in unsup have no label")
 }
 
 func TestFoldersBesideDataAreNoClasses(t *testing.T) {

@@ -44,7 +44,7 @@ func findFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFil
 		return nil, fmt.Errorf("this is a URL; give the dataset's name, %s", name)
 	}
 	if scheme, _, found := strings.Cut(d.Path, "://"); found {
-		hint := cmp.Or(schemeHints[scheme], "expected a file, a folder or a pattern such as data/*.jsonl")
+		hint := cmp.Or(schemeHints[scheme], "expected a file, a directory or a pattern such as data/*.jsonl")
 		return nil, fmt.Errorf("%s:// is not supported: %s", scheme, hint)
 	}
 
@@ -111,7 +111,7 @@ func looksLikeHubName(path string) bool {
 // match hidden files.
 func matchingFiles(pattern string) ([]dataFile, error) {
 	if strings.Contains(pattern, "**") {
-		return nil, errors.New("** is not supported: expected one * for each folder level")
+		return nil, errors.New("** is not supported: expected one * for each directory level")
 	}
 
 	paths, err := filepath.Glob(pattern)
@@ -134,7 +134,7 @@ func matchingFiles(pattern string) ([]dataFile, error) {
 			return nil, err
 		}
 		if info.IsDir() {
-			return nil, fmt.Errorf("the pattern matches %s, which is a folder: expected one that matches only files", p)
+			return nil, fmt.Errorf("the pattern matches %s, which is a directory: expected one that matches only files", p)
 		}
 		files[i] = localFile(root, p)
 	}
@@ -176,10 +176,10 @@ func dirFiles(d job.Dataset) ([]dataFile, error) {
 	train, other := trainAndOther(names)
 	switch {
 	case len(names) == 0:
-		return nil, fmt.Errorf("a folder without data files: expected files that end in %s, also .gz or .zst, "+
-			"or a folder of text files for each class", strings.Join(extensions(d.DsType), ", "))
+		return nil, fmt.Errorf("a directory without data files: expected files that end in %s, also .gz or .zst, "+
+			"or a directory of text files for each class", strings.Join(extensions(d.DsType), ", "))
 	case len(formats) > 1 && d.DsType == "":
-		return nil, fmt.Errorf("a folder with files of several formats, %s: set ds_type, or give a pattern such as %s",
+		return nil, fmt.Errorf("a directory with files of several formats, %s: set ds_type, or give a pattern such as %s",
 			strings.Join(formats, ", "), filepath.Join(d.Path, "*"+filepath.Ext(names[0])))
 	case train != "" && other != "":
 		// For a sharded split, such as train-00000-of-00002, suggest a pattern that matches all its files.
@@ -200,7 +200,7 @@ func dirFiles(d job.Dataset) ([]dataFile, error) {
 // splitsError returns the error for a directory that has both training and evaluation data. It suggests path, which
 // selects only the training data.
 func splitsError(what, train, other, path string) error {
-	err := fmt.Errorf("a folder with %s for training and for evaluation, such as %s and %s: list them in datasets and in test_datasets",
+	err := fmt.Errorf("a directory with %s for training and for evaluation, such as %s and %s: list them in datasets and in test_datasets",
 		what, train, other)
 	return job.FixableInDataset(err, "path", path)
 }

@@ -21,7 +21,7 @@ func TestDataSetsOfTheHub(t *testing.T) {
 		"data/train-00000-of-00002.jsonl": file("a"), "data/train-00001-of-00002.jsonl": file("b"),
 		"data/test-00000-of-00001.jsonl": file("c"),
 	})
-	s.Add("datasets/me/folders", map[string][]byte{
+	s.Add("datasets/me/directories", map[string][]byte{
 		"en/train.jsonl": file("en"), "de/train.jsonl": file("de"), "de/validation.jsonl": file("de held out"),
 		"dataset_infos.json": []byte("{}"),
 	})
@@ -55,9 +55,9 @@ configs:
 		{"me/plain", "", "test", "the dataset has no files for split test"},
 		{"me/named", "", "", "a b"},
 		{"me/named", "", "test", "c"},
-		{"me/folders", "de", "", "de"},
-		{"me/folders", "de", "validation", "de held out"},
-		{"me/folders", "fr", "", "the dataset has no files for split train"},
+		{"me/directories", "de", "", "de"},
+		{"me/directories", "de", "validation", "de held out"},
+		{"me/directories", "fr", "", "the dataset has no files for split train"},
 		{"me/card", "", "", "1 2 3"},
 		{"me/card", "small", "", "1"},
 		{"me/card", "small", "test", "3"},

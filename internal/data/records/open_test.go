@@ -13,8 +13,8 @@ import (
 	"carillon/job/recipe"
 )
 
-// folder writes files whose only record is the file's name, and returns their directory.
-func folder(t *testing.T, names ...string) string {
+// directory writes files whose only record is the file's name, and returns their directory.
+func directory(t *testing.T, names ...string) string {
 	t.Helper()
 
 	root := t.TempDir()
@@ -50,22 +50,22 @@ func TestFindFiles(t *testing.T) {
 		{[]string{"b10.jsonl", "b9.jsonl", "a.jsonl"}, "b?*.jsonl", "", "b10.jsonl b9.jsonl", ""},
 		{[]string{"x/1.jsonl", "y/1.jsonl", "z/2.jsonl"}, "[xy]/*.jsonl", "", "x/1.jsonl y/1.jsonl", ""},
 		{[]string{"a.jsonl"}, "*.csv", "", "", "no file matches this pattern"},
-		{[]string{"a.jsonl"}, "**/*.jsonl", "", "", "** is not supported: expected one * for each folder level"},
+		{[]string{"a.jsonl"}, "**/*.jsonl", "", "", "** is not supported: expected one * for each directory level"},
 		{[]string{"a.jsonl"}, "[a.jsonl", "", "", "syntax error in pattern"},
-		{[]string{"x/a.jsonl", "b.jsonl"}, "*", "", "", "which is a folder: expected one that matches only files"},
+		{[]string{"x/a.jsonl", "b.jsonl"}, "*", "", "", "which is a directory: expected one that matches only files"},
 
 		{[]string{"b.jsonl", "a.ndjson.gz", "sub/c.jsonl", ".d.jsonl", "README.md", "LICENSE"}, "", "", "a.ndjson.gz b.jsonl", ""},
 		{
 			[]string{"a.jsonl", "b.csv"}, "", "", "",
-			"a folder with files of several formats, jsonl, csv: set ds_type, or give a pattern such as ",
+			"a directory with files of several formats, jsonl, csv: set ds_type, or give a pattern such as ",
 		},
 		{[]string{"a.jsonl", "b.csv"}, "", "jsonl", "a.jsonl", ""},
 		{[]string{"a.jsonl", "b.json", "c.csv"}, "", "json", "a.jsonl b.json", ""},
-		{[]string{"a.jsonl"}, "", "csv", "", "a folder without data files: expected files that end in .csv, also .gz or .zst"},
-		{[]string{"README.md", "x/a.jsonl"}, "", "", "", "a folder without data files: expected files that end in .csv, .json, "},
+		{[]string{"a.jsonl"}, "", "csv", "", "a directory without data files: expected files that end in .csv, also .gz or .zst"},
+		{[]string{"README.md", "x/a.jsonl"}, "", "", "", "a directory without data files: expected files that end in .csv, .json, "},
 		{
 			[]string{"train.jsonl", "dev.jsonl"}, "", "", "",
-			"a folder with files for training and for evaluation, such as train.jsonl and dev.jsonl: " +
+			"a directory with files for training and for evaluation, such as train.jsonl and dev.jsonl: " +
 				"list them in datasets and in test_datasets",
 		},
 		{
@@ -77,7 +77,7 @@ func TestFindFiles(t *testing.T) {
 		{[]string{"a.jsonl"}, "a.jsonl", "arrow", "", `ds_type "arrow": expected json, jsonl, csv, tsv, xlsx, parquet, text`},
 		{[]string{"a.arrow"}, "a.arrow", "", "", "a.arrow: .arrow files are not supported"},
 	} {
-		root := folder(t, tt.files...)
+		root := directory(t, tt.files...)
 		got, errs := readRecords(t, job.Dataset{Path: filepath.Join(root, tt.path), DsType: tt.dsType})
 
 		var names []string
@@ -110,7 +110,7 @@ func TestPathErrors(t *testing.T) {
 		{"hf://datasets/u/n/x.csv", "hf:// is not supported: for a dataset of the Hugging Face Hub give its name, USER/NAME", false},
 		{"https://example.com/x.jsonl", "https:// is not supported: download the file and give its path", false},
 		{"file:///x.jsonl", "file:// is not supported: give only the path", false},
-		{"ftp://x/y", "ftp:// is not supported: expected a file, a folder or a pattern such as data/*.jsonl", false},
+		{"ftp://x/y", "ftp:// is not supported: expected a file, a directory or a pattern such as data/*.jsonl", false},
 		{"user/name", s.URL + " has no dataset user/name; if it is private, set HF_TOKEN", false},
 		{"squad", "no such file or directory", true},
 		{"none/x.jsonl", "no such file or directory", true},
@@ -125,7 +125,7 @@ func TestPathErrors(t *testing.T) {
 }
 
 func TestReadingStopsAtABrokenFile(t *testing.T) {
-	root := folder(t, "a.jsonl", "b.jsonl", "c.jsonl")
+	root := directory(t, "a.jsonl", "b.jsonl", "c.jsonl")
 	if err := os.WriteFile(filepath.Join(root, "b.jsonl"), []byte("\xff\xfe"), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -137,7 +137,7 @@ func TestReadingStopsAtABrokenFile(t *testing.T) {
 }
 
 func TestUnreadableFile(t *testing.T) {
-	root := folder(t, "a.jsonl")
+	root := directory(t, "a.jsonl")
 	if err := os.Chmod(filepath.Join(root, "a.jsonl"), 0); err != nil {
 		t.Fatal(err)
 	}

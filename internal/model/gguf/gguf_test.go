@@ -228,12 +228,12 @@ func TestEveryFormOfChatTemplate(t *testing.T) {
 		files    map[string]string
 		want     string
 	}{
-		"none":                  {nil, nil, "map[]"},
-		"a text":                {"D", nil, "map[default:D]"},
-		"a list":                {list, nil, "map[default:D tool_use:T]"},
-		"a list, no default":    {list[:1], nil, "map[tool_use:T]"},
-		"a file replaces them":  {list, map[string]string{templateFile: "F"}, "map[default:F]"},
-		"a folder of templates": {nil, map[string]string{templateFile: "F", hub.TemplatesDir + "/rag.jinja": "R"}, "map[default:F rag:R]"},
+		"none":                 {nil, nil, "map[]"},
+		"a text":               {"D", nil, "map[default:D]"},
+		"a list":               {list, nil, "map[default:D tool_use:T]"},
+		"a list, no default":   {list[:1], nil, "map[tool_use:T]"},
+		"a file replaces them": {list, map[string]string{templateFile: "F"}, "map[default:F]"},
+		"template files":       {nil, map[string]string{templateFile: "F", hub.TemplatesDir + "/rag.jinja": "R"}, "map[default:F rag:R]"},
 	} {
 		dir := makeModel(t, "qwen3", "qwen2", nil)
 		path := filepath.Join(t.TempDir(), "m.gguf")

@@ -97,7 +97,7 @@ func TestADamagedModelIsRefused(t *testing.T) {
 			t.Errorf("%s: %s, %v; want %q", tt.prefix, got, err, tt.want)
 		}
 		if _, err := os.Stat(filepath.Join(cache, hash)); err == nil {
-			t.Errorf("%s: the folder is there", tt.prefix)
+			t.Errorf("%s: the directory is there", tt.prefix)
 		}
 	}
 

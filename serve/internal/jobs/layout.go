@@ -55,7 +55,7 @@ func readRecords[T any](dir string) (all []T, err error) {
 		var record T
 		isReadable := err == nil && json.Unmarshal(text, &record) == nil
 		if !isReadable {
-			return nil, errors.Join(fmt.Errorf("%s cannot be read: repair or remove its folder", path), err)
+			return nil, errors.Join(fmt.Errorf("%s cannot be read: repair or remove its directory", path), err)
 		}
 		all = append(all, record)
 	}

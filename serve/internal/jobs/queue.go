@@ -111,7 +111,8 @@ func (q *Queue) load() (err error) {
 
 	for _, j := range q.jobs {
 		if !slices.Contains(job.States, j.State) {
-			return fmt.Errorf("%s has the state %q, which this version does not know: remove that folder", q.config.jobDir(j.ID), j.State)
+			return fmt.Errorf("%s has the state %q, which this version does not know: remove that directory",
+				q.config.jobDir(j.ID), j.State)
 		}
 		if !j.State.HasEnded() {
 			j.State = job.Queued

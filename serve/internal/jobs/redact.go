@@ -53,7 +53,7 @@ func newRedactor(c Config) Redactor {
 		}
 	}
 
-	rules = append(rules, pathRule{path: regexp.MustCompile(serverDir), replacement: "the server's folder", broad: true})
+	rules = append(rules, pathRule{path: regexp.MustCompile(serverDir), replacement: "the server's directory", broad: true})
 	return Redactor{rules: rules}
 }
 
