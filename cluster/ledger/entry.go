@@ -82,7 +82,7 @@ type Submit struct {
 	Store    string          `json:"store,omitempty"`
 	Model    string          `json:"model,omitempty"` // hash of the base model in the store
 	Drills   []job.Drill     `json:"drills,omitempty"`
-	Ledger   string          `json:"ledger,omitempty"`    // the random id of this submission, which becomes Job.Submission
+	ID       string          `json:"ledger,omitempty"`    // the random id of this submission, which becomes Job.Submission
 	NewSteps bool            `json:"new_steps,omitempty"` // whether reopening an ended job also changes its length to Steps
 
 	// Scheduling applies only to a new or reopened job.

@@ -27,7 +27,7 @@ func TestEndedJobsLeaveTheLedger(t *testing.T) {
 	var s State
 	var sizes []int
 	for i := range 4 * MaxEndedJobs {
-		mustApply(t, &s, job.ID(fmt.Sprintf("job-%06d", i)), Entry{Submit: &Submit{Ledger: "l"}}, Entry{End: &End{}})
+		mustApply(t, &s, job.ID(fmt.Sprintf("job-%06d", i)), Entry{Submit: &Submit{ID: "l"}}, Entry{End: &End{}})
 		if (i+1)%MaxEndedJobs == 0 {
 			snapshot, _ := s.Encode()
 			sizes = append(sizes, len(snapshot))
@@ -65,15 +65,15 @@ func TestLateDecisionsAreVoid(t *testing.T) {
 		"an evaluation after a restore":  {[]Entry{restore}, Entry{Submission: "first", Eval: &checkpoint.Eval{Step: 9}}},
 		"an end after a restore":         {[]Entry{restore}, Entry{Submission: "first", End: &End{}}},
 		"the end of an old submission": {
-			[]Entry{{End: &End{}}, {Submit: &Submit{Ledger: "second"}}}, Entry{Submission: "first", End: &End{}},
+			[]Entry{{End: &End{}}, {Submit: &Submit{ID: "second"}}}, Entry{Submission: "first", End: &End{}},
 		},
 		"a checkpoint of an old job": {
-			[]Entry{{End: &End{}}, {Forget: &Forget{}}, {Submit: &Submit{Ledger: "second"}}},
+			[]Entry{{End: &End{}}, {Forget: &Forget{}}, {Submit: &Submit{ID: "second"}}},
 			Entry{Submission: "first", Checkpoint: &Checkpoint{Step: 9}},
 		},
 	} {
 		var s State
-		mustApply(t, &s, "j", append([]Entry{{Submit: &Submit{Ledger: "first"}}, {Claim: &Claim{Incarnation: 1}}}, tt.before...)...)
+		mustApply(t, &s, "j", append([]Entry{{Submit: &Submit{ID: "first"}}, {Claim: &Claim{Incarnation: 1}}}, tt.before...)...)
 		tt.late.Job = "j"
 		if !errors.Is(s.Apply(tt.late), ErrVoid) {
 			t.Errorf("%s is applied", name)

@@ -302,7 +302,7 @@ func (j *Job) IsCancelled() bool { return j.Stop != nil && j.Stop.Reason != AllL
 
 // beginSubmission initializes the per-submission fields of a job that e creates or reopens.
 func (j *Job) beginSubmission(e Entry) {
-	j.Submission = e.Submit.Ledger
+	j.Submission = e.Submit.ID
 	j.History = nil
 
 	_, owner := j.ID.Split()
@@ -366,7 +366,7 @@ func (j *Job) reopen(e Entry) {
 	j.Fired = nil
 	j.Roster = j.Roster.Emptied()
 
-	if e.Submit.Ledger == "" {
+	if e.Submit.ID == "" {
 		return
 	}
 

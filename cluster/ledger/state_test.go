@@ -149,12 +149,12 @@ func TestEntryThatFitsIsAppliedAndAnotherIsVoid(t *testing.T) {
 		{"an end", nil, Entry{End: &End{Step: 20}}, false},
 		{
 			"a roster of a job that was reopened",
-			[]Entry{{End: &End{Step: 12}}, {Submit: &Submit{Steps: 20, Ledger: "l"}}, {Claim: &Claim{Incarnation: 1}}},
+			[]Entry{{End: &End{Step: 12}}, {Submit: &Submit{Steps: 20, ID: "l"}}, {Claim: &Claim{Incarnation: 1}}},
 			Entry{Roster: aRoster(2, "c")}, false,
 		},
 		{
 			"a roster before the reopened job has claimed HEAD again",
-			[]Entry{{End: &End{Step: 12}}, {Submit: &Submit{Steps: 20, Ledger: "l"}}}, Entry{Roster: aRoster(2, "c")}, true,
+			[]Entry{{End: &End{Step: 12}}, {Submit: &Submit{Steps: 20, ID: "l"}}}, Entry{Roster: aRoster(2, "c")}, true,
 		},
 		{"a roster after the end", []Entry{{End: &End{Step: 20}}}, Entry{Roster: aRoster(2, "a")}, true},
 		{"a running job is forgotten", nil, Entry{Forget: &Forget{}}, true},
@@ -221,7 +221,7 @@ func TestClaimFollowsHead(t *testing.T) {
 
 // A job that has saved nothing may start on other machines than before.
 func TestReopenedJobForgetsAFingerprintOnlyWithoutACheckpoint(t *testing.T) {
-	again := []Entry{{End: &End{Error: "refused"}}, {Submit: &Submit{Ledger: "l"}}}
+	again := []Entry{{End: &End{Error: "refused"}}, {Submit: &Submit{ID: "l"}}}
 	saved := applyAll(t, append(initialEntries(), again...)...)
 	all := initialEntries()
 	unsaved := applyAll(t, append(all[:len(all)-1], again...)...)

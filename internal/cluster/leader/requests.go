@@ -101,7 +101,7 @@ func (l *Leader) Submit(u User, info wire.JobInfo) error {
 // open adds a submission to the ledger.
 func (l *Leader) open(u User, action string, id job.ID, s *ledger.Submit) error {
 	existing := l.jobByID(id)
-	s.Ledger = rand.Text()
+	s.ID = rand.Text()
 	if err := l.ProposeFor(u, action, ledger.Entry{Job: id, Submit: s}); err != nil {
 		return err
 	}

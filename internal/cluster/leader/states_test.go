@@ -73,7 +73,7 @@ func (g *generator) entry() ledger.Entry {
 	switch g.IntN(13) {
 	case 0, 1:
 		i := oneOf(g, g.specs...)
-		e.Submit = &ledger.Submit{Spec: i.Spec, Identity: i.Identity, Params: i.Params, Steps: i.Steps, Ledger: fmt.Sprint(g.Uint32())}
+		e.Submit = &ledger.Submit{Spec: i.Spec, Identity: i.Identity, Params: i.Params, Steps: i.Steps, ID: fmt.Sprint(g.Uint32())}
 	case 2, 3:
 		e.Claim = &ledger.Claim{
 			Incarnation: j.Incarnation + 1, Generation: g.Uint64N(2), Moved: g.chance(3), Name: oneOf(g, "", "n"), Step: step,
