@@ -14,7 +14,7 @@ import (
 	"carillon/internal/floatbytes"
 	"carillon/predict"
 	"carillon/serve/internal/httperr"
-	"carillon/serve/models"
+	"carillon/serve/internal/models"
 )
 
 func modelObject(e models.Entry) object {

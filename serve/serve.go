@@ -2,7 +2,7 @@
 // (docs/guides/serving.md).
 //
 // routes.go lists every route with the role that it needs. The handlers only translate requests and responses:
-// serve/models opens the models, serve/internal/jobs trains them, and serve/internal/page renders the web UI.
+// serve/internal/models opens the models, serve/internal/jobs trains them, and serve/internal/page renders the web UI.
 // The operator chooses the models, and controls access with API keys.
 //
 // A refused request changes nothing, and gets an error object as at OpenAI. The size of requests and the length of
@@ -38,11 +38,14 @@ import (
 	"carillon/internal/hostmemory"
 	"carillon/job"
 	"carillon/serve/internal/jobs"
+	"carillon/serve/internal/models"
 	"carillon/serve/internal/page"
 	"carillon/serve/internal/quota"
 	"carillon/serve/keys"
-	"carillon/serve/models"
 )
+
+// DefaultDir is the usual Config.Dir.
+const DefaultDir = "runs/" + models.ServerDir
 
 // Config describes a server.
 type Config struct {

@@ -14,7 +14,6 @@ import (
 
 	"carillon/run"
 	"carillon/serve"
-	"carillon/serve/models"
 )
 
 // serveFlags are the flags of `carillon serve`.
@@ -89,7 +88,7 @@ func (b *byteSize) String() string { return strconv.FormatInt(int64(*b), 10) }
 func (*byteSize) Type() string { return "size" }
 
 func serverDirFlag(cmd *cobra.Command, dir *string) {
-	cmd.Flags().StringVar(dir, "dir", "runs/"+models.ServerDir, "the server's `directory`, for uploads, jobs and keys")
+	cmd.Flags().StringVar(dir, "dir", serve.DefaultDir, "the server's `directory`, for uploads, jobs and keys")
 }
 
 func (f serveFlags) run(cmd *cobra.Command, args []string) (err error) {

@@ -19,8 +19,8 @@ import (
 	"carillon"
 	"carillon/cluster/client"
 	"carillon/run"
+	"carillon/serve/internal/models"
 	"carillon/serve/internal/quota"
-	"carillon/serve/models"
 )
 
 // Config says where jobs are kept and trained.

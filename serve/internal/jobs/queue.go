@@ -18,8 +18,8 @@ import (
 	"carillon/job"
 	"carillon/run"
 	"carillon/serve/internal/httperr"
+	"carillon/serve/internal/models"
 	"carillon/serve/keys"
-	"carillon/serve/models"
 )
 
 const (

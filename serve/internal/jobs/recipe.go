@@ -15,7 +15,7 @@ import (
 	"carillon/objectives/grader"
 	"carillon/run"
 	"carillon/serve/internal/httperr"
-	"carillon/serve/models"
+	"carillon/serve/internal/models"
 )
 
 // Request asks for a job (https://platform.openai.com/docs/api-reference/fine-tuning/create).

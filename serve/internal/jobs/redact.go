@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/serve/models"
+	"carillon/serve/internal/models"
 )
 
 // Redactor removes the server's paths from texts that are sent to clients.

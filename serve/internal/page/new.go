@@ -15,7 +15,7 @@ import (
 	"carillon/run"
 	"carillon/serve/internal/httperr"
 	"carillon/serve/internal/jobs"
-	"carillon/serve/models"
+	"carillon/serve/internal/models"
 )
 
 // Upload stores a file that the user has dropped on the page, and redirects to its preview.
