@@ -118,7 +118,7 @@ func repeatRows(x *Node, n int) *Node {
 func (t task) stepHidden(arch families.Architecture, p nn.Params, in runNodes) *Node {
 	token := ExpandDims(in.stepInput(stepToken), 1)
 	position := ExpandDims(in.stepInput(stepPosition), 1)
-	if t.hasDecoder {
+	if t.isEncoderDecoder {
 		return arch.(families.EncoderDecoder).Decode(p, token, nil, nn.Sequence{Mask: in.mask})
 	}
 

@@ -47,7 +47,7 @@ func checkSteps(t *testing.T, s *Session, prompts [][]int32) {
 	t.Helper()
 	config := decoding.Config{MaxNewTokens: 9, Strategy: decoding.Strategy{NumBeams: 2}}
 	batch := generation{session: s, config: config, rows: len(prompts), length: 12, slots: 12}.newTextBatch(prompts)
-	if s.task.hasDecoder {
+	if s.task.isEncoderDecoder {
 		batch.slots = 4
 	}
 
@@ -93,7 +93,7 @@ func wholeLogits(t *testing.T, s *Session, prompts, added [][]int32) []float32 {
 	last := make([]int32, len(added))
 	for r, more := range added {
 		text := slices.Clone(prompts[r/2])
-		if s.task.hasDecoder {
+		if s.task.isEncoderDecoder {
 			answer := append([]int32{s.model.decoderStart()}, more...)
 			last[r] = int32(len(answer) - 1)
 			in.TargetLen = length

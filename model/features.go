@@ -58,7 +58,7 @@ func (e *Encoder) Width() int { return e.session.task.vectorWidth(e.session.mode
 func (m *Model) frozenSession(modules sentence.Modules, pairs bool) (*Session, error) {
 	// The session needs some task, although it builds no head. Use the default task of an encoder.
 	t := task{name: tasks.MaskedLM}.forArchitecture(m.arch)
-	t.hasDecoder = false
+	t.isEncoderDecoder = false
 	t.modules = modules
 	t.packed = pairs
 

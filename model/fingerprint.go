@@ -162,7 +162,7 @@ func (t testBatch) input(length int) shard.Batch {
 		}
 	}
 
-	if t.session.task.hasDecoder {
+	if t.session.task.isEncoderDecoder {
 		t.addDecoder(&in)
 		return in
 	}

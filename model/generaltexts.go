@@ -58,7 +58,7 @@ func (t *terms) openingTokens(n int) (all [][]int32, err error) {
 
 	lines := strings.Split(strings.TrimSpace(openings), "\n")
 	room := t.shape.Len
-	if !t.base.task.hasDecoder {
+	if !t.base.task.isEncoderDecoder {
 		room -= t.shape.TargetLen
 	}
 
@@ -72,7 +72,7 @@ func (t *terms) openingTokens(n int) (all [][]int32, err error) {
 // generalText returns the batch of a prompt and its generated continuation.
 func (t *terms) generalText(prompt, generated []int32) shard.Batch {
 	x := shard.Example{Tokens: slices.Concat(prompt, generated)}
-	if t.base.task.hasDecoder {
+	if t.base.task.isEncoderDecoder {
 		x = shard.Example{Tokens: prompt, Labels: generated}
 	}
 

@@ -35,7 +35,7 @@ func (s *Session) Generate(prompts [][]int32, c decoding.Config) ([][]int32, err
 
 	g.length = g.roundUp(longest)
 	g.slots = g.roundUp(longest + c.MaxNewTokens)
-	if s.task.hasDecoder {
+	if s.task.isEncoderDecoder {
 		g.slots = g.roundUp(c.MaxNewTokens)
 	}
 
@@ -77,7 +77,7 @@ func (s *Session) GenerateOne(prompt []int32, c decoding.Config) ([]int32, error
 
 	g.length = s.doubledLength(len(prompt))
 	g.slots = g.length
-	if s.task.hasDecoder {
+	if s.task.isEncoderDecoder {
 		g.slots = s.doubledLength(1)
 	}
 
@@ -126,7 +126,7 @@ func (g generation) check(prompts [][]int32) error {
 	if c.NumBeams > 1 && s.model.config.Vocab < 2 {
 		return errors.New("beam search needs a vocabulary of at least two tokens")
 	}
-	if s.task.hasDecoder {
+	if s.task.isEncoderDecoder {
 		if err := checkIDs([]int32{s.model.decoderStart()}, 1, s.model.config.Vocab); err != nil {
 			return fmt.Errorf("decoder_start_token_id (or else pad_token_id): %w", err)
 		}
@@ -138,7 +138,7 @@ func (g generation) check(prompts [][]int32) error {
 		}
 
 		n := len(prompt) + max(c.MaxNewTokens, 0)
-		if s.task.hasDecoder {
+		if s.task.isEncoderDecoder {
 			n = max(len(prompt), c.MaxNewTokens)
 		}
 
@@ -162,7 +162,7 @@ func (g generation) roundUp(n int) int {
 func (g generation) newSearches(prompts [][]int32, first int) []decoding.Search {
 	searches := make([]decoding.Search, len(prompts))
 	for i, text := range prompts {
-		if g.session.task.hasDecoder {
+		if g.session.task.isEncoderDecoder {
 			text = []int32{g.session.model.decoderStart()}
 		}
 		searches[i] = g.config.NewSearch(text, first+i)

@@ -171,7 +171,7 @@ func (s *Session) Logits(in shard.Batch) ([]float32, error) {
 // the logits. The model must be decoder-only. yield, if not nil, is called between blocks and between groups of tokens,
 // so that other work can use the session meanwhile.
 func (s *Session) EachLogits(text []int32, yield func() error, fn func(position int, logits []float32)) error {
-	if !s.task.name.Generates() || s.task.hasDecoder {
+	if !s.task.name.Generates() || s.task.isEncoderDecoder {
 		return errors.New("only a model without an encoder predicts the tokens of a prompt")
 	}
 
@@ -224,7 +224,7 @@ func (s *Session) firstOutput(k programKey, in shard.Batch, yield func() error) 
 func (t task) key(key programKey, in shard.Batch) programKey {
 	key.rows = in.Rows
 	key.len = in.Len
-	if t.hasDecoder {
+	if t.isEncoderDecoder {
 		key.target = in.TargetLen
 	}
 	return key

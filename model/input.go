@@ -19,7 +19,7 @@ func (s *Session) checkShape(key programKey) error {
 		return fmt.Errorf("rows of %d tokens and %d virtual tokens exceed the model's context of %d", key.len, context-n, context)
 	}
 
-	if !s.task.hasDecoder {
+	if !s.task.isEncoderDecoder {
 		return nil
 	}
 	if err := s.model.checkShape(key.rows, key.target); err != nil {
@@ -34,7 +34,7 @@ func (s *Session) Context() int { return s.model.config.Context - s.task.virtual
 // virtualTokens returns how many positions of the context the method occupies. It returns 0 for an
 // encoder-decoder model.
 func (t task) virtualTokens(method nn.Method) int {
-	if m, ok := method.(nn.VirtualTokens); ok && !t.hasDecoder {
+	if m, ok := method.(nn.VirtualTokens); ok && !t.isEncoderDecoder {
 		return m.NumVirtualTokens()
 	}
 	return 0

@@ -91,7 +91,7 @@ func (b *unitGraph) runNodes() runNodes {
 // stepNodes creates the input nodes of a generation step.
 func (b *unitGraph) stepNodes() (in runNodes) {
 	in.step = Parameter(b.graph, "step", shapes.Make(dtypes.Int32, stepInputs, b.key.rows))
-	if b.session.task.hasDecoder {
+	if b.session.task.isEncoderDecoder {
 		in.mask = Parameter(b.graph, "mask", shapes.Make(dtypes.Int32, b.key.rows, b.key.len))
 	}
 	return in
@@ -186,7 +186,7 @@ func (b *unitGraph) prefillOutputs(p nn.Params, in runNodes) []*Node {
 	x = nn.PickRows(x, AddScalar(ConvertDType(in.at, dtypes.Int32), int32(virtualTokens)))
 
 	all := []*Node{repeatRows(b.nextLogits(p, x), b.key.beams)}
-	if t.hasDecoder {
+	if t.isEncoderDecoder {
 		all = append(all, repeatRows(seq.Mask, b.key.beams))
 	}
 	return all

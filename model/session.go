@@ -110,7 +110,7 @@ func (m *Model) newSession(method nn.Method, t task, o outline) *Session {
 		frozenOf:   map[nn.Unit][]nn.Decl{},
 	}
 	s.programs = newProgramCache(s)
-	s.units = newUnits(o.params.Stacks(), t.hasDecoder, s.trainables.buckets)
+	s.units = newUnits(o.params.Stacks(), t.isEncoderDecoder, s.trainables.buckets)
 
 	for _, d := range o.decls {
 		if d.Key != "" || d.PerToken {

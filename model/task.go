@@ -18,28 +18,28 @@ import (
 
 // task holds a session's task type, and the settings that change the graph.
 type task struct {
-	name           tasks.Task
-	labels         []string             // a classifier's classes, by number
-	outputs        int                  // the head's outputs: one for each class, 1 for a regression, 0 for a language model
-	weights        []float32            // the loss weight of each class, or nil for equal weights
-	scale          job.Scale            // the standardization of a regression's targets
-	newHead        bool                 // whether to replace the base model's regression head, whose target scale may differ
-	bias           []float32            // the initial bias of a new head, or nil for zeros
-	headRate       float64              // multiplier of the output layer's learning rate; with 0 the method decides
-	packed         bool                 // whether rows hold several examples that do not attend to each other
-	noise          float64              // NEFTune's alpha, or 0 for no noise
-	bf16           bool                 // whether matmuls have bfloat16 operands
-	flash          bool                 // whether causal attention uses cuDNN's flash attention where possible
-	recompute      bool                 // gradient checkpointing: each block is recomputed in the backward pass
-	hasDecoder     bool                 // whether the model has an encoder and a decoder
-	segmentIDs     bool                 // whether the mask also carries token type ids, as for BERT's text pairs
-	modules        sentence.Modules     // the modules that turn hidden states into an embedding vector
-	pooledHead     bool                 // whether the head is a linear layer on the pooled embedding, not Hugging Face's head
-	baseClassifier *sentence.Classifier // with pooledHead: the base model's own such layer, if training starts from it
-	smoothing      float64              // label_smoothing_factor
-	temperature    float64              // the sampling temperature, or 0 if the task does not sample
-	samplings      []Sampling           // the batch shapes in which the job generates answers, as GRPO does
-	baseHead       headUse              // whether the base model's head is kept or replaced
+	name             tasks.Task
+	labels           []string             // a classifier's classes, by number
+	outputs          int                  // the head's outputs: one for each class, 1 for a regression, 0 for a language model
+	weights          []float32            // the loss weight of each class, or nil for equal weights
+	scale            job.Scale            // the standardization of a regression's targets
+	newHead          bool                 // whether to replace the base model's regression head, whose target scale may differ
+	bias             []float32            // the initial bias of a new head, or nil for zeros
+	headRate         float64              // multiplier of the output layer's learning rate; with 0 the method decides
+	packed           bool                 // whether rows hold several examples that do not attend to each other
+	noise            float64              // NEFTune's alpha, or 0 for no noise
+	bf16             bool                 // whether matmuls have bfloat16 operands
+	flash            bool                 // whether causal attention uses cuDNN's flash attention where possible
+	recompute        bool                 // gradient checkpointing: each block is recomputed in the backward pass
+	isEncoderDecoder bool                 // whether the model has an encoder and a decoder
+	segmentIDs       bool                 // whether the mask also carries token type ids, as for BERT's text pairs
+	modules          sentence.Modules     // the modules that turn hidden states into an embedding vector
+	pooledHead       bool                 // whether the head is a linear layer on the pooled embedding, not Hugging Face's head
+	baseClassifier   *sentence.Classifier // with pooledHead: the base model's own such layer, if training starts from it
+	smoothing        float64              // label_smoothing_factor
+	temperature      float64              // the sampling temperature, or 0 if the task does not sample
+	samplings        []Sampling           // the batch shapes in which the job generates answers, as GRPO does
+	baseHead         headUse              // whether the base model's head is kept or replaced
 }
 
 // ownTask returns the task that a base model was trained for, according to its config.json.
@@ -70,7 +70,7 @@ func languageTask(arch families.Architecture) tasks.Task {
 
 // forArchitecture sets the fields that depend on the architecture.
 func (t task) forArchitecture(arch families.Architecture) task {
-	_, t.hasDecoder = arch.(families.EncoderDecoder)
+	_, t.isEncoderDecoder = arch.(families.EncoderDecoder)
 	t.segmentIDs = !arch.Describe().Causal
 	return t
 }
@@ -191,14 +191,14 @@ func (t task) checkArchitecture(arch families.Architecture) error {
 
 	fitsLanguageHead := t.name.Output() == own.Output()
 	fitsClassifier := classifies && t.name.HasHead()
-	fitsEmbedding := embeds && !t.hasDecoder
+	fitsEmbedding := embeds && !t.isEncoderDecoder
 
 	switch {
 	case embeds && arch.Describe().Multimodal:
 		return fmt.Errorf("task_type %s needs a model for text alone; this one is multimodal", t.name)
 	case fitsLanguageHead || fitsClassifier || fitsEmbedding:
 		return nil
-	case t.hasDecoder:
+	case t.isEncoderDecoder:
 		return fmt.Errorf("task_type %s: an encoder-decoder model supports only %s", t.name, own)
 	case t.name == tasks.Seq2SeqLM:
 		return fmt.Errorf("task_type %s needs an encoder-decoder model such as T5", t.name)
@@ -232,7 +232,7 @@ func (t task) hidden(arch families.Architecture, p nn.Params, in inputs) (*Node,
 		Positions: in.positions,
 		Mask:      in.mask,
 		Packed:    t.packed,
-		Encoder:   t.hasDecoder,
+		Encoder:   t.isEncoderDecoder,
 		Classify:  t.name.PerText() && t.name.HasHead() && !t.pooledHead,
 	}
 
@@ -245,7 +245,7 @@ func (t task) hidden(arch families.Architecture, p nn.Params, in inputs) (*Node,
 
 	s = nn.ChangeInputs(p, s)
 	x := arch.Hidden(p, s)
-	if t.hasDecoder {
+	if t.isEncoderDecoder {
 		x = arch.(families.EncoderDecoder).Decode(p, in.decoderTokens, x, s)
 	}
 	return x, s

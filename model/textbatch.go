@@ -49,7 +49,7 @@ func (g generation) newTextBatch(prompts [][]int32) *textBatch {
 	}
 	b.in = shard.PadInputs(examples, rows, g.length)
 
-	if s.task.hasDecoder {
+	if s.task.isEncoderDecoder {
 		clear(b.positions)
 		b.in.TargetLen = 1
 		for range rows {

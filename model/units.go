@@ -5,13 +5,13 @@ import "carillon/nn"
 // units describes the order in which the units of a model run: the layers before a stack of transformer blocks, then
 // each of its blocks, and so on for each stack, and finally the head.
 type units struct {
-	stacks     []nn.Layers // the stacks of blocks
-	hasDecoder bool        // whether the stacks are an encoder and a decoder
-	lowest     nn.Unit     // the first unit with trainable parameters
+	stacks           []nn.Layers // the stacks of blocks
+	isEncoderDecoder bool        // whether the stacks are an encoder and a decoder
+	lowest           nn.Unit     // the first unit with trainable parameters
 }
 
-func newUnits(stacks []nn.Layers, hasDecoder bool, buckets []bucket) units {
-	us := units{stacks: stacks, hasDecoder: hasDecoder, lowest: nn.Unit{Stack: len(stacks), Layer: nn.Between}}
+func newUnits(stacks []nn.Layers, isEncoderDecoder bool, buckets []bucket) units {
+	us := units{stacks: stacks, isEncoderDecoder: isEncoderDecoder, lowest: nn.Unit{Stack: len(stacks), Layer: nn.Between}}
 	if len(buckets) > 0 {
 		us.lowest = buckets[0].unit
 	}
@@ -26,7 +26,7 @@ func (us units) stacksOf(kind programKind) (first int, stacks []nn.Layers) {
 		return len(us.stacks), nil
 	case kind == tokenEmbeddings:
 		return 0, nil
-	case us.hasDecoder && kind == stepLogits:
+	case us.isEncoderDecoder && kind == stepLogits:
 		return 1, us.stacks[1:]
 	}
 	return 0, us.stacks
