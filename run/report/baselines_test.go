@@ -8,7 +8,7 @@ import (
 	"carillon/metrics"
 )
 
-func TestAdviceLeadsToAnBaselineThatIsAhead(t *testing.T) {
+func TestAdviceLeadsToABaselineThatIsAhead(t *testing.T) {
 	for _, tt := range []struct {
 		kind  metrics.BaselineKind
 		score float64
