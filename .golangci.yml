@@ -45,10 +45,10 @@ linters:
             - "!${config-path}/objectives/*.go"
             - "!${config-path}/nn/*.go"
             - "!${config-path}/model/*.go"
-            - "!${config-path}/model/backend/*.go"
-            - "!${config-path}/internal/{flash,xlaplugin}/*.go"
-            - "!${config-path}/internal/model/{cost,devicequant,fakegpu,offload,precision,sentence}/*.go"
-            - "!${config-path}/internal/testing/backendtest/*.go"
+            - "!${config-path}/backend/*.go"
+            - "!${config-path}/internal/flash/*.go"
+            - "!${config-path}/model/{cost,devicequant,precision,sentence}/*.go"
+            - "!${config-path}/backend/{backendtest,fakegpu,offload,xlaplugin}/*.go"
             - "!${config-path}/test/accelerators/*.go"
           deny:
             - pkg: github.com/gomlx/
@@ -59,7 +59,7 @@ linters:
             - pkg: github.com/hashicorp/raft
               desc: nodes must run without a log of their own
         nats:
-          files: ["!$test", "!${config-path}/internal/cluster/wire/*.go"]
+          files: ["!$test", "!${config-path}/cluster/wire/*.go"]
           deny:
             - pkg: github.com/nats-io/
               desc: the other packages know rosters and heartbeats, not NATS subjects
@@ -69,14 +69,14 @@ linters:
             - pkg: github.com/minio/
               desc: checkpoints must save to memory and to disk too
         clouds:
-          files: ["!$test", "!${config-path}/internal/cluster/spot/*.go"]
+          files: ["!$test", "!${config-path}/cluster/spot/*.go"]
           deny:
             - pkg: github.com/aws/
               desc: only for a cloud's notices; objstore/s3 handles credentials and buckets
             - pkg: cloud.google.com/
               desc: only for a cloud's notices
         file-formats:
-          files: ["!$test", "!${config-path}/internal/data/records/*.go"]
+          files: ["!$test", "!${config-path}/data/records/*.go"]
           deny:
             - pkg: github.com/parquet-go/
               desc: one place knows what users' files look like

@@ -32,8 +32,8 @@ import (
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/launch"
-	"carillon/launch/estimate"
-	"carillon/launch/plan"
+	"carillon/plan"
+	"carillon/plan/estimate"
 	"carillon/run"
 	"carillon/run/report"
 )

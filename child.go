@@ -5,11 +5,11 @@ import (
 	"io"
 	"os"
 
+	"carillon/backend"
 	"carillon/cluster/coordinator"
 	"carillon/cluster/node"
 	"carillon/internal/subprocess"
 	"carillon/launch/isolate"
-	"carillon/model/backend"
 )
 
 // children maps the first argument of each child process to the function that the process runs.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"io"
 
+	"carillon/data/schema"
 	"carillon/eval"
-	"carillon/internal/data/schema"
 	"carillon/job/tasks"
 	"carillon/predict"
 )

@@ -2,20 +2,21 @@ package carillon
 
 import (
 	"carillon/allreduce"
+	"carillon/cluster/leader"
 	"carillon/data/chat"
+	"carillon/data/guess"
 	"carillon/eval"
-	"carillon/internal/cluster/leader"
-	"carillon/internal/data/guess"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/launch"
-	"carillon/launch/estimate"
 	"carillon/launch/isolate"
-	"carillon/launch/plan"
-	"carillon/launch/steptime"
-	"carillon/model/infer"
 	"carillon/objstore"
+	"carillon/plan"
+	"carillon/plan/estimate"
+	"carillon/plan/memory"
+	"carillon/plan/steptime"
 	"carillon/predict"
+	"carillon/predict/infer"
 	"carillon/run"
 )
 
@@ -43,7 +44,7 @@ type (
 	// Hosts trains on machines that it reaches by ssh, or in a Slurm allocation.
 	Hosts = launch.Hosts
 	// Memory is the predicted memory of a job, item by item.
-	Memory = launch.Prediction
+	Memory = memory.Prediction
 	// Machines describes the hardware for which [EstimateOn] estimates a job.
 	Machines = steptime.Machines
 	// Estimate is the memory, time and cost of a job on Machines.
@@ -139,7 +140,7 @@ type (
 	// PromptError says which prompt cannot be answered, and why.
 	PromptError = infer.PromptError
 	// TooLargeError says that a job needs more memory than a machine has.
-	TooLargeError = launch.TooLargeError
+	TooLargeError = memory.TooLargeError
 	// LongerError says that a job cannot be resumed with more steps, and how to train its result further instead.
 	LongerError = launch.LongerError
 )

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"carillon/allreduce"
-	"carillon/internal/testing/ringtest"
+	"carillon/allreduce/ringtest"
 	"carillon/job/rng"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"carillon/allreduce"
-	"carillon/internal/testing/ringtest"
+	"carillon/allreduce/ringtest"
 )
 
 // manyValues is enough for several cores to share the work.

@@ -15,8 +15,8 @@ import (
 	"pgregory.net/rapid"
 
 	"carillon/allreduce"
-	"carillon/internal/testing/ringtest"
-	"carillon/internal/testing/testtool"
+	"carillon/allreduce/ringtest"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/rng"
 )

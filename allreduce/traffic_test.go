@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"carillon/allreduce"
-	"carillon/internal/testing/ringtest"
+	"carillon/allreduce/ringtest"
 )
 
 // The bound holds, and is near what is sent if every lane has the largest values.

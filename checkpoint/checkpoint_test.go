@@ -12,10 +12,10 @@ import (
 	"sync"
 	"testing"
 
-	"carillon/internal/testing/storetest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/objstore"
+	"carillon/objstore/storetest"
 )
 
 const id = job.ID("j1")

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/objstore"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"carillon/internal/floatbytes"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/objstore"
 	"carillon/objstore/dir"
 )

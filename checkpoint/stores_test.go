@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"testing"
 
-	"carillon/internal/testing/s3test"
 	"carillon/objstore"
 	"carillon/objstore/open"
+	"carillon/objstore/s3/s3test"
 )
 
 // onEveryStore runs a test with stores in memory, in directories and in a bucket. Each call of

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"carillon/data/chat"
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/shard"
 )
 

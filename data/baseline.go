@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"carillon/internal/data/records"
-	"carillon/internal/data/schema"
+	"carillon/data/records"
+	"carillon/data/schema"
 	"carillon/internal/english"
 )
 

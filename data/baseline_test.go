@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/data/records"
+	"carillon/data/records"
 	"carillon/job"
 )
 

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"io"
 
-	"carillon/internal/data/guess"
-	"carillon/internal/data/records"
-	"carillon/internal/data/schema"
+	"carillon/data/guess"
+	"carillon/data/records"
+	"carillon/data/schema"
 	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/job/tasks"

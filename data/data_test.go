@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 )

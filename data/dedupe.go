@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"carillon/data/chat"
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 
 	"golang.org/x/text/unicode/norm"
 )

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"carillon/data/chat"
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
 )
 

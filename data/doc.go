@@ -1,6 +1,6 @@
 // Package data turns the user's data into tokenized examples.
 //
-// Package internal/data/records reads the files, and internal/data/schema turns each record into an example. [Open]
+// Package data/records reads the files, and data/schema turns each record into an example. [Open]
 // and [Load] do that for the datasets of a recipe, count duplicates and hold out the validation set. [Corpus.Resolve]
 // finds the task and its classes, and [Corpus.Measure] the lengths that the automatic settings depend on.
 // [Corpus.Tokenize] produces rows of token ids, using data/chat for conversations. The rows are written as a shard, or

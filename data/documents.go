@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job/recipe"
 	"carillon/job/rng"
 	"carillon/job/tasks"

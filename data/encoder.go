@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"carillon/internal/data/guess"
-	"carillon/internal/data/schema"
+	"carillon/data/guess"
+	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job/recipe"
 	"carillon/job/tasks"

@@ -3,7 +3,7 @@ package data
 import (
 	"slices"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 )
 
 // exampleSet is a list of examples in the order of the data. Methods that remove or change examples return counts

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 )
 
 // holdOutFold divides the examples into settings.NumFolds folds for cross-validation, and marks fold settings.Fold as the

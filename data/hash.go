@@ -8,8 +8,8 @@ import (
 	"math"
 
 	"carillon/data/chat"
-	"carillon/internal/data/ordered"
-	"carillon/internal/data/schema"
+	"carillon/data/ordered"
+	"carillon/data/schema"
 )
 
 // Hash returns the hash of all examples in their order, including the validation split. The

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"carillon/data/chat"
-	"carillon/internal/data/records"
-	"carillon/internal/data/schema"
+	"carillon/data/records"
+	"carillon/data/schema"
 )
 
 // Changing any field but those that say where an example is from changes the hash. The test covers fields that are added

@@ -3,7 +3,7 @@ package data
 import (
 	"slices"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
 )
 

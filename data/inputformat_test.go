@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"carillon/data/chat"
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/job/recipe"

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
 )
 

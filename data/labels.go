@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/shard"
 )
 

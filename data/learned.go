@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"carillon/data/chat"
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"

@@ -3,7 +3,7 @@ package data
 import (
 	"context"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"carillon/data/chat"
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/job/recipe"

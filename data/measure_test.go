@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/data/schema"
-	"carillon/internal/testing/testtool"
+	"carillon/data/schema"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"

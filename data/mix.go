@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/shard"
 )

@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"strings"
 
-	"carillon/internal/data/guess"
-	"carillon/internal/data/records"
-	"carillon/internal/data/schema"
+	"carillon/data/guess"
+	"carillon/data/records"
+	"carillon/data/schema"
 )
 
 // Notes returns one sentence for each decision made while reading the data. The notes cover the files, records with

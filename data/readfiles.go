@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"carillon/internal/data/guess"
-	"carillon/internal/data/records"
-	"carillon/internal/data/schema"
+	"carillon/data/guess"
+	"carillon/data/records"
+	"carillon/data/schema"
 	"carillon/internal/spill"
 	"carillon/job"
 )

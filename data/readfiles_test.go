@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/job/tasks"

@@ -8,7 +8,7 @@ import (
 	"math"
 	"slices"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/job/recipe"

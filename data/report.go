@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/internal/data/guess"
-	"carillon/internal/data/records"
+	"carillon/data/guess"
+	"carillon/data/records"
 	"carillon/internal/texttable"
 
 	"github.com/dustin/go-humanize/english"

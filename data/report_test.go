@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/data/guess"
-	"carillon/internal/data/schema"
+	"carillon/data/guess"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/shard"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"carillon/internal/data/guess"
-	"carillon/internal/data/records"
+	"carillon/data/guess"
+	"carillon/data/records"
 	"carillon/internal/english"
 )
 

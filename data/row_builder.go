@@ -3,7 +3,7 @@ package data
 import (
 	"cmp"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/internal/spill"
 	"carillon/job"
 	"carillon/job/recipe"

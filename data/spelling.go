@@ -12,7 +12,7 @@ import (
 
 	"github.com/agnivade/levenshtein"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 )
 
 // spellingKey normalizes case and white space, so that all spellings of a class have the same key.

@@ -3,8 +3,8 @@ package data
 import (
 	"slices"
 
-	"carillon/internal/data/ordered"
-	"carillon/internal/data/schema"
+	"carillon/data/ordered"
+	"carillon/data/schema"
 	"carillon/internal/spill"
 	"carillon/shard"
 )

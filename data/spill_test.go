@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"carillon/internal/spill"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/shard"

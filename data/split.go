@@ -7,7 +7,7 @@ import (
 	"math"
 	"slices"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job/rng"
 )
 

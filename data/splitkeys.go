@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"carillon/data/chat"
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 )
 
 // Examples that share a prompt normally stay on one side of the validation split. A generic prompt, such as "Write a poem."

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"carillon/internal/data/swap"
+	"carillon/data/swap"
 	"carillon/job"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
 )
 

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 )

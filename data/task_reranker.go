@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"

@@ -1,7 +1,7 @@
 package data
 
 import (
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 )

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job/tasks"
 	"carillon/shard"

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"carillon/data/chat"
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/internal/parallel"
 	"carillon/internal/tokenizer"
 	"carillon/shard"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/job/tasks"

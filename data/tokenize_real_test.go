@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/job/tasks"

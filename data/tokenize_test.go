@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/data/schema"
-	"carillon/internal/testing/tokenizertest"
+	"carillon/data/schema"
 	"carillon/internal/tokenizer"
+	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/shard"

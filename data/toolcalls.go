@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"carillon/data/chat"
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 )
 
 // callAsText matches a tool call in the text of an answer, as Hermes, Glaive and xLAM write it.

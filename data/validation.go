@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/internal/data/guess"
-	"carillon/internal/data/schema"
+	"carillon/data/guess"
+	"carillon/data/schema"
 	"carillon/metrics"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"carillon/internal/data/guess"
+	"carillon/data/guess"
 	"carillon/job"
 	"carillon/job/recipe"
 )

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 )
 
 // layouts lists the kinds of white space that some tokenizers, such as T5's, do not preserve. In each entry, text is a

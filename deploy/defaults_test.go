@@ -11,8 +11,8 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"carillon/internal/testing/testtool"
-	"carillon/internal/xlaplugin"
+	"carillon/backend/xlaplugin"
+	"carillon/internal/testtool"
 )
 
 // This file checks what makes a deployment work at the first try, and keeps its bill small.

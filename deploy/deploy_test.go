@@ -12,8 +12,8 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/testtool"
+	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 )
 
 // Kubernetes' own types decode the manifests, and reject unknown keys.

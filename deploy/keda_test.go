@@ -9,7 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 // schema is the part of OpenAPI that says which keys and types an object may have.

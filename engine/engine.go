@@ -1,5 +1,5 @@
 // Package engine runs the lanes of a training step on the devices of one node. It knows neither other nodes nor architectures:
-// package train calls it from above, and package internal/model/devices implements its devices.
+// package train calls it from above, and package model/devices implements its devices.
 //
 // A Step computes the lanes' gradients bucket by bucket, and quantizes and sums each bucket into one vector of
 // integers for the all-reduce. An Update brings the optimizer's new weights to the devices. The result is bitwise

@@ -52,7 +52,7 @@ type BatchLoss struct {
 	Compute func(batches []shard.Batch, outputs [][]float32) (gradient [][]float32, counters allreduce.Counters)
 }
 
-// Device is a copy of the model on a GPU, a TPU chip or the host's cores. Package internal/model/devices implements it.
+// Device is a copy of the model on a GPU, a TPU chip or the host's cores. Package model/devices implements it.
 //
 // An error from any method counts as a failure of the device. The exceptions are errors with a code (package
 // errcode), and errors that the caller's yield callback has returned.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"carillon/engine"
-	"carillon/internal/testing/enginetest"
-	"carillon/internal/testing/testtool"
+	"carillon/engine/enginetest"
+	"carillon/internal/testtool"
 	"carillon/job/tasks"
 	"carillon/shard"
 )

@@ -7,14 +7,14 @@ import (
 	"slices"
 
 	"carillon/data"
-	"carillon/internal/data/records"
-	"carillon/internal/data/schema"
+	"carillon/data/records"
+	"carillon/data/schema"
+	"carillon/export"
 	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/model"
-	"carillon/model/export"
 	"carillon/predict"
 	"carillon/run"
 )

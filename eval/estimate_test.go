@@ -9,9 +9,9 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
-	"carillon/internal/data/records"
-	"carillon/internal/data/schema"
-	"carillon/internal/testing/testtool"
+	"carillon/data/records"
+	"carillon/data/schema"
+	"carillon/internal/testtool"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/predict"

@@ -8,13 +8,13 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/eval"
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/infertest"
+	"carillon/export/infertest"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/metrics"
-	"carillon/model/backend"
 	"carillon/predict"
 	"carillon/run"
 )

@@ -17,7 +17,7 @@ import (
 	"math"
 	"slices"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"carillon/data"
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"carillon/data"
-	"carillon/internal/data/records"
+	"carillon/data/records"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/predict"

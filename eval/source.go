@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/export/inspect"
 	"carillon/internal/hub"
-	"carillon/internal/model/inspect"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/predict"

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"carillon/data"
-	"carillon/internal/data/records"
-	"carillon/internal/data/schema"
+	"carillon/data/records"
+	"carillon/data/schema"
 	"carillon/internal/english"
 	"carillon/job"
 )

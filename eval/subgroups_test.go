@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/data/records"
-	"carillon/internal/data/schema"
+	"carillon/data/records"
+	"carillon/data/schema"
 )
 
 func TestByCombinationsAndRanges(t *testing.T) {

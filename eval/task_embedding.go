@@ -6,10 +6,10 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
-	"carillon/internal/data/schema"
-	"carillon/internal/model/feature/words"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
+	"carillon/model/feature/words"
 	"carillon/predict"
 )
 

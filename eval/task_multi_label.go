@@ -7,7 +7,7 @@ import (
 
 	"gonum.org/v1/gonum/stat"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/predict"

@@ -11,9 +11,9 @@ import (
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
-	"carillon/model/infer"
 	"carillon/objectives"
 	"carillon/predict"
+	"carillon/predict/infer"
 	"carillon/shard"
 )
 

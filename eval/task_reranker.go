@@ -4,10 +4,10 @@ import (
 	"context"
 	"slices"
 
-	"carillon/internal/data/schema"
-	"carillon/internal/model/feature/words"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
+	"carillon/model/feature/words"
 	"carillon/objectives"
 	"carillon/predict"
 )

@@ -9,7 +9,7 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/predict"

@@ -5,10 +5,10 @@ import (
 	"maps"
 	"slices"
 
-	"carillon/internal/data/schema"
-	"carillon/internal/model/feature/words"
+	"carillon/data/schema"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/model/feature/words"
 	"carillon/predict"
 )
 

@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/predict"

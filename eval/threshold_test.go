@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job/tasks"
 	"carillon/predict"
 )

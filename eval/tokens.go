@@ -12,8 +12,8 @@ import (
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/metrics"
-	"carillon/model/infer"
 	"carillon/predict"
+	"carillon/predict/infer"
 )
 
 // tokenScorer scores a language model: by its loss on tokens, and by its answers if it has generated any.

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"carillon/data"
-	"carillon/internal/data/records"
-	"carillon/internal/data/schema"
+	"carillon/data/records"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"

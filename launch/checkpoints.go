@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"carillon/checkpoint"
-	"carillon/internal/model/inspect"
+	"carillon/export/inspect"
 	"carillon/job"
 	"carillon/objstore"
 	"carillon/objstore/open"

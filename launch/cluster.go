@@ -10,15 +10,16 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 
+	"carillon/backend"
 	"carillon/checkpoint/inputs"
 	"carillon/cluster/api"
 	"carillon/cluster/client"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
-	"carillon/model/backend"
 	"carillon/objstore/open"
+	"carillon/plan/memory"
 	"carillon/run"
 	"carillon/train/roster"
 )
@@ -150,7 +151,7 @@ func (c Cluster) submit(ctx context.Context, t *training) error {
 	// never gets further machines, so the job could wait forever, and no requirement is stated.
 	info.Scheduling = c.Scheduling
 	if !c.isTemporary() {
-		info.Scheduling.Memory = NewMemoryPlan(t.spec, t.plan.Base).lowerBound()
+		info.Scheduling.Memory = memory.NewPlan(t.spec, t.plan.Base).LowerBound()
 	}
 
 	// Assume from here on that the cluster has the job. Even if submit fails, the job may have been accepted, with only

@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"strings"
 
+	"carillon/backend"
 	"carillon/job"
-	"carillon/model/backend"
+	"carillon/plan/memory"
 	"carillon/run"
 )
 
 // chooseBackend chooses and tests the backend of a job's nodes on this machine. They share a GPU's memory in equal parts.
-func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choice, error) {
+func chooseBackend(ctx context.Context, env run.Env, j memory.Plan) (backend.Choice, error) {
 	o := env.TrainingOptions(j.Threads)
 	o.FlashAttention = j.FlashAttention
 	c, err := backend.Choose(ctx, o)
@@ -20,8 +21,8 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 	}
 	noteBackend(env, c)
 
-	if c, err = c.SharedBy(j.processes()); err != nil {
-		return c, job.BadInput(fmt.Errorf("%d nodes on this machine; use fewer, because %w", j.processes(), err))
+	if c, err = c.SharedBy(j.Processes()); err != nil {
+		return c, job.BadInput(fmt.Errorf("%d nodes on this machine; use fewer, because %w", j.Processes(), err))
 	}
 
 	if devices := len(c.Devices); j.Lanes < devices {
@@ -44,7 +45,7 @@ func noteBackend(env run.Env, c backend.Choice) {
 
 // poolFor returns the size of the GPU memory pool that a node preallocates: twice the predicted need plus a
 // margin, but at most the usable bytes. A small job thus leaves memory for other programs.
-func poolFor(p Prediction, usable int64) int64 {
+func poolFor(p memory.Prediction, usable int64) int64 {
 	const margin = 2_000_000_000
 	return min(usable, 2*max(p.Node.Device(), p.Lost.Device())+margin)
 }

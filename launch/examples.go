@@ -4,8 +4,8 @@ import (
 	"context"
 	"runtime/debug"
 
+	"carillon/data/schema"
 	"carillon/eval"
-	"carillon/internal/data/schema"
 )
 
 // keptExamples is the part of the dataset that stays in memory for the evaluation after training. The evaluation

@@ -11,10 +11,10 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/internal/model/gguf"
-	"carillon/internal/model/inspect"
+	"carillon/export"
+	"carillon/export/gguf"
+	"carillon/export/inspect"
 	"carillon/job"
-	"carillon/model/export"
 	"carillon/predict"
 	"carillon/run"
 	"carillon/run/report"

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"carillon/checkpoint"
+	"carillon/export"
 	"carillon/job"
-	"carillon/model/export"
 	"carillon/run"
 	"carillon/run/report"
 )

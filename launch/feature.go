@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"time"
 
-	"carillon/internal/model/feature"
-	"carillon/internal/model/feature/linear"
+	"carillon/backend"
 	"carillon/job"
-	"carillon/launch/plan"
 	"carillon/model"
-	"carillon/model/backend"
+	"carillon/model/feature"
+	"carillon/model/feature/linear"
 	"carillon/objstore/open"
+	"carillon/plan"
+	"carillon/plan/memory"
 	"carillon/run"
 	"carillon/shard"
 )
@@ -112,18 +113,18 @@ func (t *training) fitFeature(ctx context.Context, be *backend.Backend) error {
 
 // predictFit predicts the memory that Local.fit needs. It never rejects a job as too large, because the embeddings
 // are in a memory-mapped file.
-func predictFit(ctx context.Context, env run.Env, p *plan.Plan) (Prediction, error) {
+func predictFit(ctx context.Context, env run.Env, p *plan.Plan) (memory.Prediction, error) {
 	if !p.HasData() {
-		return Prediction{}, job.BadInput(fmt.Errorf("the store has the checkpoints of another job; method %s has none", p.Spec.Method))
+		return memory.Prediction{}, job.BadInput(fmt.Errorf("the store has the checkpoints of another job; method %s has none", p.Spec.Method))
 	}
 
 	choice, err := backend.Choose(ctx, env.TrainingOptions(p.Spec.CPUThreads))
 	if err != nil {
-		return Prediction{}, err
+		return memory.Prediction{}, err
 	}
 	noteBackend(env, choice)
 
-	j := NewMemoryPlan(p.Spec, p.Base)
+	j := memory.NewPlan(p.Spec, p.Base)
 	j.Kind = choice.Kind
 	encoder := feature.Encoder{Config: p.Base.Config, Pooling: feature.PoolingOf(j.Settings), Backend: j.Kind}
 	numbers := encoder.Numbers(p.Report().Train, int(p.Report().Tokens))
@@ -134,15 +135,15 @@ func predictFit(ctx context.Context, env run.Env, p *plan.Plan) (Prediction, err
 	// attention scores before and after the softmax.
 	activations := 4 * int64(rows*length) * int64(12*p.Base.Width+2*p.Base.Heads*length)
 
-	items := NodeMemory{
-		{Name: "program", Host: j.programBytes()},
+	items := memory.Node{
+		{Name: "program", Host: j.ProgramBytes()},
 		{Name: "frozen base weights", Device: p.Base.Memory.Frozen},
 		{Name: fmt.Sprintf("activations of %d x %d tokens", rows, length), Device: activations},
 		{Name: "vectors of the training set", Host: 4 * int64(numbers)},
 		{Name: "their copy for the linear model", Host: linear.CopyBytes(numbers/p.Base.Width, p.Base.Width)},
 	}
 
-	return Prediction{
+	return memory.Prediction{
 		Nodes:          1,
 		NodesLeft:      1,
 		Node:           items,

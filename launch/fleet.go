@@ -11,11 +11,11 @@ import (
 	"sync"
 	"time"
 
+	"carillon/backend"
 	"carillon/cluster/api"
 	"carillon/cluster/node"
 	"carillon/internal/subprocess"
 	"carillon/job"
-	"carillon/model/backend"
 	"carillon/run"
 )
 

@@ -12,7 +12,7 @@ import (
 	"carillon/cluster/api"
 	"carillon/cluster/node"
 	"carillon/internal/subprocess"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/run"
 )
 

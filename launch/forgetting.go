@@ -9,10 +9,10 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/eval"
-	"carillon/internal/model/sentence"
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/model"
+	"carillon/model/sentence"
 	"carillon/predict"
 	"carillon/run"
 	"carillon/run/report"

@@ -9,12 +9,12 @@ import (
 	"slices"
 	"time"
 
+	"carillon/backend"
+	"carillon/backend/xlaplugin"
 	"carillon/cluster/client"
-	"carillon/internal/cluster/ssh"
-	"carillon/internal/cluster/wire"
-	"carillon/internal/xlaplugin"
+	"carillon/cluster/ssh"
+	"carillon/cluster/wire"
 	"carillon/job"
-	"carillon/model/backend"
 	"carillon/objstore/open"
 	"carillon/run"
 )

@@ -10,9 +10,9 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/checkpoint/inputs"
-	"carillon/internal/cluster/wire"
+	"carillon/checkpoint/upload"
+	"carillon/cluster/wire"
 	"carillon/internal/diskspace"
-	"carillon/internal/model/upload"
 	"carillon/model"
 	"carillon/run"
 	"carillon/shard"

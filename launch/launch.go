@@ -28,12 +28,12 @@ import (
 	"carillon/eval"
 	"carillon/internal/filesystem"
 	"carillon/internal/mlflow"
-	"carillon/internal/run/track"
 	"carillon/job"
 	"carillon/job/recipe"
-	"carillon/launch/plan"
 	"carillon/objstore"
+	"carillon/plan"
 	"carillon/run"
+	"carillon/run/track"
 )
 
 // Runner is where a plan is trained: Local, Cluster or Hosts.

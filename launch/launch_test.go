@@ -8,13 +8,13 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/infertest"
+	"carillon/backend"
+	"carillon/backend/backendtest"
+	"carillon/export/infertest"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/launch"
-	planning "carillon/launch/plan"
-	"carillon/model/backend"
+	planning "carillon/plan"
 	"carillon/run"
 )
 

@@ -7,13 +7,14 @@ import (
 	"fmt"
 	"strings"
 
+	"carillon/backend"
 	"carillon/cluster/client"
 	"carillon/cluster/node"
 	"carillon/internal/hostmemory"
 	"carillon/job"
-	"carillon/launch/plan"
-	"carillon/model/backend"
 	"carillon/objstore/open"
+	"carillon/plan"
+	"carillon/plan/memory"
 	"carillon/run"
 )
 
@@ -121,13 +122,13 @@ func (l Local) check(ctx context.Context, t *training) (flags []string, err erro
 			"to train on all, %s", t.spec.Nodes, t.spec.Lanes, spare, t.spec.LanesAdvice(t.spec.Nodes)))
 	}
 
-	memory, flags, err := l.predict(ctx, t.env, t.plan)
-	t.run.Origin.Backend = memory.platform
-	if _, tooLarge := errors.AsType[*TooLargeError](err); !tooLarge {
+	predicted, flags, err := l.predict(ctx, t.env, t.plan)
+	t.run.Origin.Backend = predicted.Platform
+	if _, tooLarge := errors.AsType[*memory.TooLargeError](err); !tooLarge {
 		return flags, err
 	}
 
-	t.env.Note(memory.Table())
+	t.env.Note(predicted.Table())
 	if l.Force {
 		t.env.Note("started anyway: " + err.Error())
 		return flags, nil
@@ -136,8 +137,8 @@ func (l Local) check(ctx context.Context, t *training) (flags []string, err erro
 }
 
 // PredictMemory returns the memory that a plan needs. If Train would reject the plan as too large, it also returns
-// that *TooLargeError. It writes and starts nothing.
-func (l Local) PredictMemory(ctx context.Context, env run.Env, p *plan.Plan) (Prediction, error) {
+// that *memory.TooLargeError. It writes and starts nothing.
+func (l Local) PredictMemory(ctx context.Context, env run.Env, p *plan.Plan) (memory.Prediction, error) {
 	if p.Spec.IsFitted() {
 		return predictFit(ctx, env, p)
 	}
@@ -146,42 +147,42 @@ func (l Local) PredictMemory(ctx context.Context, env run.Env, p *plan.Plan) (Pr
 }
 
 // predict chooses one backend for all nodes, predicts their memory, and returns their command-line flags. If the
-// error is a *TooLargeError, the prediction and the flags are still valid, so that Force can start the job anyway.
-func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Prediction, flags []string, err error) {
-	j := NewMemoryPlan(p.Spec, p.Base)
+// error is a *memory.TooLargeError, the prediction and the flags are still valid, so that Force can start the job anyway.
+func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ memory.Prediction, flags []string, err error) {
+	j := memory.NewPlan(p.Spec, p.Base)
 	j.Coordinators = l.coordinators()
 	j.Drills = l.Drills
 	j.Threads = cmp.Or(p.Spec.CPUThreads, backend.ShareOfCores(p.Spec.Nodes))
 
 	choice, err := chooseBackend(ctx, env, j)
 	if err != nil {
-		return Prediction{}, nil, err
+		return memory.Prediction{}, nil, err
 	}
 	j.Kind = choice.Kind
 	j.Devices = len(choice.Devices)
 	j.DeviceMemory = choice.Memory
 	if j, err = j.OnBackend(); err != nil {
-		return Prediction{}, nil, err
+		return memory.Prediction{}, nil, err
 	}
 
 	if choice.HasBF16() {
-		if advice := j.SpeedAdvice(p, thisMachine(choice)); advice != "" {
+		if advice := j.SpeedAdvice(p, memory.ThisMachine(choice)); advice != "" {
 			env.Note(advice)
 		}
 	}
 
 	j.KeepsActivations = p.Recipe.Has("gradient_checkpointing") && !p.Spec.GradientCheckpointing
 	fitted, fitErr := j.Fit(hostmemory.Total())
-	fitErr = j.AdviseLength(fitErr, p, func(shorter MemoryPlan) error {
+	fitErr = j.AdviseLength(fitErr, p, func(shorter memory.Plan) error {
 		_, err := shorter.Fit(hostmemory.Total())
 		return err
 	})
-	if advice := slowLengthAdvice(choice.Kind, p); advice != "" && fitErr == nil {
+	if advice := memory.SlowLengthAdvice(choice.Kind, p); advice != "" && fitErr == nil {
 		env.Note(advice)
 	}
 
 	prediction := fitted.Predict()
-	prediction.platform = choice.Platform()
+	prediction.Platform = choice.Platform()
 	prediction.Reading = p.ReadingBytes
 	env.Detail(prediction.String(), "")
 

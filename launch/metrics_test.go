@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"carillon/cluster/client"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/train"
 )
 

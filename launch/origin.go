@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"carillon/backend"
 	"carillon/internal/version"
-	"carillon/model/backend"
 	"carillon/run"
 )
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/dustin/go-humanize"
+
 	"carillon/internal/hostmemory"
 	"carillon/model"
 	"carillon/predict"
@@ -70,7 +72,8 @@ func (p Probes) read(ctx context.Context, env run.Env, m *predict.Model) ([]pred
 // checkFits returns an error if a model of the given size in bytes would take over two thirds of this machine's memory.
 func checkFits(need int64) error {
 	if have := hostmemory.Total(); have > 0 && need > have*2/3 {
-		return fmt.Errorf("the model takes %s, which is over two thirds of this machine's %s", formatBytes(need), formatBytes(have))
+		return fmt.Errorf("the model takes %s, which is over two thirds of this machine's %s",
+			humanize.Bytes(uint64(need)), humanize.Bytes(uint64(have)))
 	}
 	return nil
 }

@@ -8,9 +8,9 @@ import (
 
 	"carillon/allreduce"
 	"carillon/checkpoint"
+	"carillon/export"
 	"carillon/job"
 	"carillon/job/tasks"
-	"carillon/model/export"
 	"carillon/run"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/eval"
-	"carillon/model/export"
+	"carillon/export"
 	"carillon/predict"
 	"carillon/run"
 )

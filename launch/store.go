@@ -12,9 +12,9 @@ import (
 	"carillon/checkpoint/inputs"
 	"carillon/job"
 	"carillon/job/recipe"
-	"carillon/launch/plan"
 	"carillon/objstore"
 	"carillon/objstore/open"
+	"carillon/plan"
 	"carillon/run"
 	"carillon/shard"
 )

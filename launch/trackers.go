@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"carillon/internal/mlflow"
-	"carillon/internal/run/track"
 	"carillon/job"
 	"carillon/run"
+	"carillon/run/track"
 	"carillon/train"
 )
 

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/model/feature"
+	"carillon/backend"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
-	"carillon/model/backend"
+	"carillon/model/feature"
 )
 
 // testFeature is the part of row.run that applies to method feature: it trains nothing in

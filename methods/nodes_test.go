@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"carillon/allreduce"
+	"carillon/allreduce/ringtest"
 	"carillon/engine"
-	"carillon/internal/testing/enginetest"
-	"carillon/internal/testing/ringtest"
-	"carillon/internal/testing/testtool"
+	"carillon/engine/enginetest"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/model"

@@ -9,13 +9,13 @@ import (
 	"testing"
 
 	"carillon/allreduce"
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/checkpoint"
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
-	"carillon/model/backend"
 	"carillon/shard"
 	"carillon/train"
 )

@@ -9,10 +9,10 @@ import (
 	"testing"
 
 	"carillon/checkpoint"
+	"carillon/export"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/model"
-	"carillon/model/export"
 	"carillon/objstore"
 	"carillon/train"
 )

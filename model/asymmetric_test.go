@@ -6,8 +6,8 @@ import (
 	"os"
 	"testing"
 
+	"carillon/backend/backendtest"
 	"carillon/internal/safetensors"
-	"carillon/internal/testing/backendtest"
 	"carillon/job"
 	"carillon/methods"
 	"carillon/shard"

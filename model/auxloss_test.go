@@ -7,11 +7,11 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/methods"
-	"carillon/model/backend"
 	"carillon/nn"
 	"carillon/shard"
 )

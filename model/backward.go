@@ -6,9 +6,9 @@ import (
 
 	"github.com/gomlx/compute"
 
-	"carillon/internal/model/offload"
+	"carillon/backend"
+	"carillon/backend/offload"
 	"carillon/job/rng"
-	"carillon/model/backend"
 	"carillon/nn"
 	"carillon/shard"
 )

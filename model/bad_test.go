@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/backend/backendtest"
 	"carillon/families"
 	"carillon/internal/safetensors"
-	"carillon/internal/testing/backendtest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/methods"

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"carillon/internal/model/sentence"
-	"carillon/model/backend"
+	"carillon/backend"
+	"carillon/model/sentence"
 	"carillon/nn"
 	"carillon/shard"
 )

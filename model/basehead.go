@@ -8,11 +8,11 @@ import (
 	"strings"
 
 	"carillon/families"
-	"carillon/internal/model/sentence"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/job/tasks"
+	"carillon/model/sentence"
 	"carillon/nn"
 )
 

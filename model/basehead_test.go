@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/backend/backendtest"
 	"carillon/internal/safetensors"
-	"carillon/internal/testing/backendtest"
 	"carillon/job"
 	"carillon/job/tasks"
 )

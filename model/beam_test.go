@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/model/decoding"
-	"carillon/internal/testing/backendtest"
+	"carillon/backend/backendtest"
 	"carillon/methods"
+	"carillon/model/decoding"
 )
 
 // beamRun is a result of transformers' beam search.

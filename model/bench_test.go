@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testing/backendtest"
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/methods"
-	"carillon/model/backend"
 	"carillon/nn"
 	"carillon/shard"
 )

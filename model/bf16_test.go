@@ -8,12 +8,12 @@ import (
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/gomlx/core/graph"
 
-	"carillon/internal/model/cost"
-	"carillon/internal/testing/backendtest"
+	"carillon/backend/backendtest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/methods"
+	"carillon/model/cost"
 	"carillon/nn"
 	"carillon/shard"
 )

@@ -5,7 +5,7 @@ import (
 
 	"github.com/gomlx/compute/dtypes/bfloat16"
 
-	"carillon/internal/model/precision"
+	"carillon/model/precision"
 )
 
 // bf16Weights is the host's bfloat16 copy of the trainable parameters, from which the devices get their weights. The

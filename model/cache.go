@@ -7,8 +7,8 @@ import (
 	"github.com/gomlx/compute"
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/backend"
 	"carillon/families"
-	"carillon/model/backend"
 	"carillon/nn"
 )
 

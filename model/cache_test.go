@@ -5,11 +5,11 @@ import (
 	"sync"
 	"testing"
 
-	"carillon/internal/model/decoding"
-	"carillon/internal/testing/backendtest"
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/job"
 	"carillon/job/rng"
-	"carillon/model/backend"
+	"carillon/model/decoding"
 	"carillon/shard"
 )
 

@@ -16,14 +16,14 @@ import (
 	"github.com/gomlx/gomlx/core/graph"
 	"gonum.org/v1/gonum/stat"
 
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/families"
-	"carillon/internal/model/decoding"
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/methods"
-	"carillon/model/backend"
+	"carillon/model/decoding"
 	"carillon/nn"
 	"carillon/shard"
 )

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
+	"carillon/backend/backendtest"
 	"carillon/job"
 )
 

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/job/tasks"
-	"carillon/model/backend"
 	"carillon/nn"
 	"carillon/shard"
 )

@@ -11,7 +11,7 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/model/backend"
+	"carillon/backend"
 	"carillon/nn"
 )
 

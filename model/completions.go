@@ -8,9 +8,9 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/internal/model/decoding"
+	"carillon/backend"
 	"carillon/job/rng"
-	"carillon/model/backend"
+	"carillon/model/decoding"
 	"carillon/nn"
 	"carillon/objectives"
 )

@@ -10,8 +10,8 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/allreduce"
-	"carillon/internal/model/devicequant"
-	"carillon/model/backend"
+	"carillon/backend"
+	"carillon/model/devicequant"
 	"carillon/nn"
 	"carillon/shard"
 )

@@ -14,13 +14,13 @@ import (
 	"testing"
 	"time"
 
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/families"
 	"carillon/internal/parallel"
 	"carillon/internal/safetensors"
-	"carillon/internal/testing/backendtest"
 	"carillon/job"
 	"carillon/job/rng"
-	"carillon/model/backend"
 	"carillon/train/optim"
 )
 

@@ -9,8 +9,8 @@ import (
 	"github.com/gomlx/compute/dtypes"
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/internal/model/offload"
-	"carillon/model/backend"
+	"carillon/backend"
+	"carillon/backend/offload"
 )
 
 // downloads copies float32 or int32 buffers to the host, in order. The host has to wait for each copy from a

@@ -6,8 +6,8 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/internal/model/cost"
-	"carillon/internal/model/precision"
+	"carillon/model/cost"
+	"carillon/model/precision"
 	"carillon/nn"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
+	"carillon/backend/backendtest"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/methods"

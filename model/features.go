@@ -8,9 +8,9 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/families"
-	"carillon/internal/model/sentence"
 	"carillon/job"
 	"carillon/job/tasks"
+	"carillon/model/sentence"
 	"carillon/nn"
 	"carillon/shard"
 )

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/job"
-	"carillon/model/backend"
 	"carillon/nn"
 	"carillon/shard"
 )

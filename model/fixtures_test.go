@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/backend"
 	"carillon/job/rng"
 	"carillon/methods"
-	"carillon/model/backend"
 	"carillon/nn"
 	"carillon/shard"
 )

@@ -7,9 +7,9 @@ import (
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/shapes"
 
-	"carillon/internal/model/precision"
 	"carillon/internal/parallel"
 	"carillon/internal/safetensors"
+	"carillon/model/precision"
 	"carillon/nn"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/internal/testing/backendtest"
+	"carillon/backend/backendtest"
 	"carillon/nn"
 	"carillon/shard"
 )

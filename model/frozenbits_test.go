@@ -8,13 +8,13 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/internal/model/precision"
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/internal/safetensors"
-	"carillon/internal/testing/backendtest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/methods"
-	"carillon/model/backend"
+	"carillon/model/precision"
 	"carillon/nn"
 )
 

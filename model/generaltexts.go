@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/internal/model/decoding"
 	"carillon/job/rng"
+	"carillon/model/decoding"
 	"carillon/shard"
 )
 

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"carillon/internal/model/decoding"
 	"carillon/job"
+	"carillon/model/decoding"
 )
 
 // Generate processes prompts in batches of at most generateRows rows. Each row length needs its own compiled programs,

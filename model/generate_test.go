@@ -8,10 +8,10 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/model/decoding"
-	"carillon/internal/testing/backendtest"
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/methods"
-	"carillon/model/backend"
+	"carillon/model/decoding"
 )
 
 type run struct {

@@ -9,8 +9,8 @@ import (
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
 
+	"carillon/backend"
 	"carillon/job/rng"
-	"carillon/model/backend"
 	"carillon/shard"
 )
 

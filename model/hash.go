@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/internal/model/sentence"
 	"carillon/internal/safetensors"
+	"carillon/model/sentence"
 )
 
 // TokenizerFiles are the files that a tokenizer may have in a model's directory.

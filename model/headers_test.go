@@ -12,9 +12,9 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/backend/backendtest"
 	"carillon/internal/safetensors"
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 // publishedFile is the header of a published checkpoint, without its numbers.

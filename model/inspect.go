@@ -8,15 +8,15 @@ import (
 	"path/filepath"
 	"sync"
 
+	"carillon/backend"
 	"carillon/families"
 	"carillon/internal/bounded"
 	"carillon/internal/hub"
-	"carillon/internal/model/precision"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/methods"
-	"carillon/model/backend"
+	"carillon/model/precision"
 	"carillon/nn"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
+	"carillon/backend/backendtest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/job/tasks"

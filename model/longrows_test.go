@@ -8,13 +8,13 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/internal/model/decoding"
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/testtool"
+	"carillon/backend"
+	"carillon/backend/backendtest"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/methods"
-	"carillon/model/backend"
+	"carillon/model/decoding"
 	"carillon/nn"
 )
 

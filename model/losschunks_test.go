@@ -4,7 +4,7 @@ import (
 	"math"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
+	"carillon/backend/backendtest"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/methods"

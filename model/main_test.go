@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/model/backend"
+	"carillon/backend"
 )
 
 // TestMain fails if a test has compiled a matmul without Carillon's kernels, or a call to the C library.

@@ -6,11 +6,11 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/backend"
 	"carillon/engine"
-	"carillon/internal/model/cost"
-	"carillon/internal/model/precision"
 	"carillon/job/tasks"
-	"carillon/model/backend"
+	"carillon/model/cost"
+	"carillon/model/precision"
 	"carillon/shard"
 )
 

@@ -8,9 +8,9 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/internal/model/cost"
-	"carillon/internal/testing/backendtest"
+	"carillon/backend/backendtest"
 	"carillon/job"
+	"carillon/model/cost"
 )
 
 // The expected peaks were computed by hand, for a batch [4, 8] and matmuls with a matrix [8, 8].

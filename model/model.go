@@ -41,11 +41,11 @@ import (
 
 	"github.com/gomlx/compute"
 
+	"carillon/backend"
+	"carillon/backend/offload"
 	"carillon/families"
 	"carillon/internal/hub"
-	"carillon/internal/model/offload"
 	"carillon/internal/safetensors"
-	"carillon/model/backend"
 	"carillon/nn"
 )
 

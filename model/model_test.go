@@ -8,10 +8,10 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/job"
 	"carillon/methods"
-	"carillon/model/backend"
 	"carillon/nn"
 )
 

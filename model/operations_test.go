@@ -13,11 +13,11 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/internal/floatbytes"
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job/rng"
-	"carillon/model/backend"
 	"carillon/nn"
 	"carillon/objectives"
 )

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/methods"
-	"carillon/model/backend"
 	"carillon/shard"
 )
 

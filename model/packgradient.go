@@ -3,7 +3,7 @@ package model
 import (
 	"slices"
 
-	"carillon/model/backend"
+	"carillon/backend"
 
 	"github.com/gomlx/compute"
 	. "github.com/gomlx/gomlx/core/graph"

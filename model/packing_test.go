@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/job/tasks"
 	"carillon/methods"
-	"carillon/model/backend"
 	"carillon/nn"
 	"carillon/shard"
 )

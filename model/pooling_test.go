@@ -7,8 +7,8 @@ import (
 	"testing"
 	"testing/fstest"
 
+	"carillon/backend/backendtest"
 	"carillon/internal/safetensors"
-	"carillon/internal/testing/backendtest"
 	"carillon/shard"
 )
 

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/testtool"
+	"carillon/backend"
+	"carillon/backend/backendtest"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/methods"
-	"carillon/model/backend"
 	"carillon/nn"
 )
 

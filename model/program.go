@@ -9,7 +9,7 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/model/backend"
+	"carillon/backend"
 	"carillon/nn"
 )
 

@@ -3,12 +3,12 @@ package model
 import (
 	"testing"
 
-	"carillon/internal/testing/backendtest"
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/methods"
-	"carillon/model/backend"
 	"carillon/nn"
 )
 

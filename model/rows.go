@@ -10,9 +10,9 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/internal/model/sentence"
+	"carillon/backend"
 	"carillon/job/rng"
-	"carillon/model/backend"
+	"carillon/model/sentence"
 	"carillon/nn"
 	"carillon/objectives"
 	"carillon/shard"

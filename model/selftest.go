@@ -6,8 +6,8 @@ import (
 
 	"github.com/gomlx/compute"
 
+	"carillon/backend"
 	"carillon/job/rng"
-	"carillon/model/backend"
 )
 
 // SelfTest returns a hash of the loss and the gradient of a test batch. It runs the job's programs with fixed

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"sync"
 
+	"carillon/backend"
 	"carillon/engine"
-	"carillon/internal/model/precision"
 	"carillon/job/tasks"
 	"carillon/methods"
-	"carillon/model/backend"
+	"carillon/model/precision"
 	"carillon/nn"
 )
 

@@ -21,10 +21,10 @@ import (
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
 
+	"carillon/backend"
 	"carillon/internal/diskspace"
 	"carillon/internal/floatbytes"
-	"carillon/internal/model/precision"
-	"carillon/model/backend"
+	"carillon/model/precision"
 	"carillon/nn"
 )
 

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
+	"carillon/backend/backendtest"
 	"carillon/job/rng"
 )
 

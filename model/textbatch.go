@@ -4,8 +4,8 @@ import (
 	"errors"
 	"slices"
 
-	"carillon/internal/model/decoding"
-	"carillon/model/backend"
+	"carillon/backend"
+	"carillon/model/decoding"
 	"carillon/shard"
 
 	"github.com/gomlx/compute"

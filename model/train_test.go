@@ -5,13 +5,13 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/testtool"
+	"carillon/backend"
+	"carillon/backend/backendtest"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/methods"
-	"carillon/model/backend"
 	"carillon/shard"
 	"carillon/train/optim"
 )

@@ -11,11 +11,11 @@ import (
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes/bfloat16"
 
-	"carillon/internal/model/precision"
+	"carillon/backend"
 	"carillon/internal/parallel"
 	"carillon/job/rng"
 	"carillon/methods"
-	"carillon/model/backend"
+	"carillon/model/precision"
 	"carillon/nn"
 )
 

@@ -9,7 +9,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
-	"carillon/internal/testing/backendtest"
+	"carillon/backend/backendtest"
 )
 
 // Queries that share keys and values get the same output as with a copy for each query.

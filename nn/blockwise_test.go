@@ -10,7 +10,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
-	"carillon/internal/testing/backendtest"
+	"carillon/backend/backendtest"
 )
 
 // Blocks of four queries give the output and the gradients of attention with a mask on all pairs.

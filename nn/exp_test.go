@@ -7,8 +7,8 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
-	"carillon/internal/testing/backendtest"
-	"carillon/model/backend"
+	"carillon/backend"
+	"carillon/backend/backendtest"
 )
 
 func TestSoftmaxExp(t *testing.T) {

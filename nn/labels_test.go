@@ -6,8 +6,8 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
-	"carillon/internal/testing/backendtest"
-	"carillon/model/backend"
+	"carillon/backend"
+	"carillon/backend/backendtest"
 )
 
 func TestLastTokens(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
-	"carillon/internal/testing/backendtest"
-	"carillon/model/backend"
+	"carillon/backend"
+	"carillon/backend/backendtest"
 )
 
 // materialize changes no bit of x or its gradient, whether dropout is on or off.

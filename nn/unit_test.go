@@ -8,7 +8,7 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/internal/testing/backendtest"
+	"carillon/backend/backendtest"
 )
 
 // A block may use its inputs and its parameters. Using another unit's parameter is an error, not a silent zero.

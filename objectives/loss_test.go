@@ -8,9 +8,9 @@ import (
 	"github.com/gomlx/gomlx/core/tensors"
 	"gonum.org/v1/gonum/floats"
 
-	"carillon/internal/testing/backendtest"
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/job/tasks"
-	"carillon/model/backend"
 	"carillon/nn"
 )
 

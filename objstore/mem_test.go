@@ -3,8 +3,8 @@ package objstore_test
 import (
 	"testing"
 
-	"carillon/internal/testing/storetest"
 	"carillon/objstore"
+	"carillon/objstore/storetest"
 )
 
 func TestMem(t *testing.T) {

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testing/storetest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/objstore"
+	"carillon/objstore/storetest"
 )
 
 // flakyStore fails its next calls with ErrTemporary.

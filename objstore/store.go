@@ -3,7 +3,7 @@
 // compare-and-swap.
 //
 // Store is the interface. Mem keeps objects in memory, objstore/dir in a directory, objstore/s3
-// in a bucket; internal/testing/storetest tests them all. Retry, LimitConcurrency, RateLimit and
+// in a bucket; objstore/storetest tests them all. Retry, LimitConcurrency, RateLimit and
 // Instrument wrap any of them. Probe tests a store in use. Keys are paths with slashes; no
 // key is a parent directory of another.
 //

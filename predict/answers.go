@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"carillon/data/chat"
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
-	"carillon/model/infer"
+	"carillon/predict/infer"
 )
 
 // textPredictor is the predictor of language models. It generates a text, the answer, for each input.

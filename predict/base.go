@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"slices"
 
-	"carillon/internal/model/sentence"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
-	"carillon/model/infer"
+	"carillon/model/sentence"
+	"carillon/predict/infer"
 )
 
 // Base returns the base model that m was trained from, with m's input format. It fails if the base model has no

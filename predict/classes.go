@@ -10,7 +10,7 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 )
 
 // classPredictor predicts one class for a text.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/data/records"
+	"carillon/data/records"
 )
 
 func TestOnlyFormulasAreEscaped(t *testing.T) {

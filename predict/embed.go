@@ -9,11 +9,11 @@ import (
 	"gonum.org/v1/gonum/floats"
 
 	"carillon/data"
-	"carillon/internal/data/schema"
-	"carillon/internal/model/sentence"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
+	"carillon/model/sentence"
 )
 
 // Embedder embeds texts with a model.

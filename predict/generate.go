@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"carillon/data/chat"
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
-	"carillon/model/infer"
+	"carillon/predict/infer"
 )
 
 // Generator answers prompts and conversations with a model.

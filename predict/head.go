@@ -9,14 +9,14 @@ import (
 	"gonum.org/v1/gonum/floats"
 
 	"carillon/data"
-	"carillon/internal/data/schema"
-	"carillon/internal/model/feature"
-	"carillon/internal/model/feature/words"
+	"carillon/data/schema"
 	"carillon/internal/timeslice"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/job/tasks"
-	"carillon/model/infer"
+	"carillon/model/feature"
+	"carillon/model/feature/words"
+	"carillon/predict/infer"
 	"carillon/run"
 	"carillon/shard"
 )

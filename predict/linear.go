@@ -5,11 +5,11 @@ import (
 	"io"
 	"slices"
 
-	"carillon/internal/data/schema"
-	"carillon/internal/model/feature"
-	"carillon/internal/model/feature/linear"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/model"
+	"carillon/model/feature"
+	"carillon/model/feature/linear"
 	"carillon/run"
 )
 

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 
-	"carillon/internal/model/sentence"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
-	"carillon/model/infer"
+	"carillon/model/sentence"
+	"carillon/predict/infer"
 	"carillon/run"
 	"carillon/shard"
 )

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 )

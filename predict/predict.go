@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
-	"carillon/model/infer"
+	"carillon/predict/infer"
 )
 
 // Prediction is a model's output for one input. The model's task determines which fields are set.

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/infertest"
+	"carillon/backend"
+	"carillon/backend/backendtest"
+	"carillon/export/infertest"
 	"carillon/job"
 	"carillon/job/recipe"
-	"carillon/model/backend"
 	"carillon/predict"
 	"carillon/run"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job/tasks"
 )
 

@@ -8,10 +8,10 @@ import (
 	"slices"
 
 	"carillon/data/chat"
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
-	"carillon/model/infer"
+	"carillon/predict/infer"
 	"carillon/run"
 	"carillon/shard"
 )

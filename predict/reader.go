@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"carillon/internal/data/records"
-	"carillon/internal/data/schema"
+	"carillon/data/records"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/run"

@@ -9,13 +9,13 @@ import (
 	"os"
 	"path/filepath"
 
+	"carillon/backend"
 	"carillon/internal/bounded"
 	"carillon/internal/durable"
 	"carillon/internal/hub"
 	"carillon/internal/version"
 	"carillon/job"
 	"carillon/model"
-	"carillon/model/backend"
 )
 
 // referenceVersion is the version of the format of a Reference.

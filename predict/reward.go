@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"carillon/data/chat"
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/shard"
 )
 

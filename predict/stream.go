@@ -4,7 +4,7 @@ import (
 	"context"
 	"iter"
 
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job/tasks"
 	"carillon/run"
 )

@@ -12,11 +12,11 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/infertest"
+	"carillon/backend/backendtest"
+	"carillon/export/infertest"
 	"carillon/job"
-	"carillon/model/infer"
 	"carillon/predict"
+	"carillon/predict/infer"
 	"carillon/run"
 )
 

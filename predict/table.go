@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strconv"
 
-	"carillon/internal/data/records"
-	"carillon/internal/data/schema"
+	"carillon/data/records"
+	"carillon/data/schema"
 	"carillon/job/tasks"
 )
 

@@ -3,12 +3,12 @@ package predict
 import (
 	"cmp"
 
-	"carillon/internal/model/feature"
-	"carillon/internal/model/inspect"
+	"carillon/export"
+	"carillon/export/inspect"
 	"carillon/internal/strictmath"
 	"carillon/job"
 	"carillon/job/tasks"
-	"carillon/model/export"
+	"carillon/model/feature"
 )
 
 // Threshold returns the probability above which a multi-label model predicts a label, or a binary classifier

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"carillon/data"
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/shard"

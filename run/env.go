@@ -4,10 +4,10 @@ import (
 	"context"
 	"strings"
 
+	"carillon/backend"
 	"carillon/internal/hub"
 	"carillon/internal/subprocess"
 	"carillon/model"
-	"carillon/model/backend"
 )
 
 // Env is the environment that a program gives to Carillon. The zero value works, and prints nothing.

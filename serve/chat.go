@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"carillon"
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/predict"
 	"carillon/serve/internal/httperr"

@@ -15,12 +15,12 @@ import (
 	"time"
 
 	"carillon"
-	"carillon/internal/data/schema"
+	"carillon/backend/backendtest"
+	"carillon/data/schema"
+	"carillon/export/infertest"
 	"carillon/internal/floatbytes"
 	"carillon/internal/safetensors"
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/infertest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/predict"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/recipe"
 )

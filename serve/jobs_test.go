@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 func namesInZip(r response) (names []string) {

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/internal/timeslice"
 	"carillon/predict"
 	"carillon/serve/internal/quota"

@@ -17,12 +17,12 @@ import (
 	"testing"
 
 	"carillon"
+	"carillon/backend"
+	"carillon/backend/backendtest"
+	"carillon/export/infertest"
 	"carillon/internal/spill"
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/infertest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job/recipe"
-	"carillon/model/backend"
 )
 
 func TestMain(m *testing.M) {

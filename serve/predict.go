@@ -9,8 +9,8 @@ import (
 	"net/http"
 
 	"carillon"
-	"carillon/internal/data/records"
-	"carillon/internal/data/schema"
+	"carillon/data/records"
+	"carillon/data/schema"
 	"carillon/internal/floatbytes"
 	"carillon/predict"
 	"carillon/serve/internal/httperr"

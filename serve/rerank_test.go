@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/infertest"
+	"carillon/backend/backendtest"
+	"carillon/export/infertest"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"

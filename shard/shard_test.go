@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"testing"
 
-	"carillon/internal/testing/storetest"
 	"carillon/job/tasks"
+	"carillon/objstore/storetest"
 )
 
 // pairs returns n examples of 1 to 7 tokens; every fifth is held out. The first token of each

@@ -13,7 +13,7 @@ import (
 )
 
 // BenchmarkHost measures the host's work in a step of a machine with 8 devices and 64 lanes, in ns for each parameter. Run it with
-// -cpu 1: package launch/steptime needs these rates.
+// -cpu 1: package plan/steptime needs these rates.
 func BenchmarkHost(b *testing.B) {
 	const (
 		bucketSize = 48 << 20

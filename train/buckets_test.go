@@ -10,8 +10,8 @@ import (
 
 	"carillon/allreduce"
 	"carillon/engine"
-	"carillon/internal/testing/enginetest"
-	"carillon/internal/testing/testtool"
+	"carillon/engine/enginetest"
+	"carillon/internal/testtool"
 	"carillon/train/roster"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"carillon/allreduce"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/train/roster"
 )

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/train/roster"
 )

@@ -10,9 +10,9 @@ import (
 
 	"carillon/allreduce"
 	"carillon/engine"
-	"carillon/internal/testing/nettest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/train/nettest"
 	"carillon/train/roster"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testing/nettest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
+	"carillon/train/nettest"
 	"carillon/train/roster"
 )
 

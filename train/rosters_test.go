@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"carillon/allreduce"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/train/roster"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"carillon/allreduce"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/train/roster"
 )

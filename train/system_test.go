@@ -16,13 +16,13 @@ import (
 	"carillon/allreduce"
 	"carillon/checkpoint"
 	"carillon/engine"
-	"carillon/internal/testing/enginetest"
-	"carillon/internal/testing/nettest"
-	"carillon/internal/testing/testtool"
+	"carillon/engine/enginetest"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/shard"
+	"carillon/train/nettest"
 	"carillon/train/roster"
 )
 

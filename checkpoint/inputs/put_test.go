@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"carillon/checkpoint"
-	"carillon/internal/testing/s3test"
-	"carillon/internal/testing/storetest"
 	"carillon/objstore"
 	"carillon/objstore/dir"
 	"carillon/objstore/open"
+	"carillon/objstore/s3/s3test"
+	"carillon/objstore/storetest"
 )
 
 func must(t *testing.T, err error) {

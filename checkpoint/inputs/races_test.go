@@ -9,9 +9,9 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"carillon/internal/testing/storetest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/objstore"
+	"carillon/objstore/storetest"
 )
 
 // interrupted is a store that calls event before one of its calls.

@@ -33,14 +33,14 @@ import (
 
 	"github.com/gofrs/flock"
 
+	"carillon/backend"
 	"carillon/cluster/pki"
-	"carillon/internal/cluster/spot"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/spot"
+	"carillon/cluster/wire"
 	"carillon/internal/diskcache"
 	"carillon/internal/durable"
 	"carillon/internal/version"
 	"carillon/job"
-	"carillon/model/backend"
 )
 
 // Config configures an agent.

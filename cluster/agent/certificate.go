@@ -13,7 +13,7 @@ import (
 
 	"carillon/cluster/coordinator"
 	"carillon/cluster/pki"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 )
 
 // certDir returns the directory of the certificate that the machine got with a token.

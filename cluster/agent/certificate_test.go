@@ -12,9 +12,9 @@ import (
 
 	"carillon/cluster/coordinator"
 	"carillon/cluster/pki"
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/pkitest"
-	"carillon/internal/testing/testtool"
+	"carillon/cluster/pki/pkitest"
+	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/job"
 )
 

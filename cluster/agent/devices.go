@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"carillon/model/backend"
+	"carillon/backend"
 )
 
 // Device is what one node computes on: a share of the CPU's cores, or all GPUs or TPU chips that the machine offers.

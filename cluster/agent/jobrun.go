@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"carillon/cluster/node"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 )
 
 // jobRun is this machine's work on one job: a node for each device.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 )
 
 // lineWriter merges the output of several children, line by line.

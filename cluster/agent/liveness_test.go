@@ -5,10 +5,10 @@ import (
 	"io"
 	"testing"
 
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/testtool"
+	"carillon/backend"
+	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/job/recipe"
-	"carillon/model/backend"
 )
 
 func TestSilentProcessIsKilled(t *testing.T) {

@@ -7,11 +7,11 @@ import (
 	"sync"
 	"time"
 
-	"carillon/internal/cluster/schedule"
-	"carillon/internal/cluster/wire"
+	"carillon/backend"
+	"carillon/cluster/schedule"
+	"carillon/cluster/wire"
 	"carillon/internal/errcode"
 	"carillon/internal/hostmemory"
-	"carillon/model/backend"
 )
 
 // openDevices tests the machine's compute backend, and returns the hardware that the machine can offer to jobs. It

@@ -10,12 +10,12 @@ import (
 	"strings"
 	"syscall"
 
+	"carillon/backend"
 	"carillon/cluster/node"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/internal/errcode"
 	"carillon/internal/subprocess"
 	"carillon/job"
-	"carillon/model/backend"
 )
 
 // runNode runs a node as a child process, and waits until it exits. The child gets SIGTERM when s.Leave ends, and is

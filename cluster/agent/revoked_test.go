@@ -4,9 +4,9 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/pkitest"
-	"carillon/model/backend"
+	"carillon/backend"
+	"carillon/cluster/pki/pkitest"
+	"carillon/cluster/wire"
 )
 
 // A machine that starts again, and its nodes, know which certificates were revoked before.

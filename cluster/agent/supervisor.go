@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"carillon/internal/cluster/schedule"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/schedule"
+	"carillon/cluster/wire"
 	"carillon/internal/errcode"
 	"carillon/job"
 )

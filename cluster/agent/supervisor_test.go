@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/testtool"
+	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/job"
 )
 

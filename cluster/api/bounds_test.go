@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"carillon/cluster/ledger"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 )
 
 // A new field needs a decision: a bound, or that clients may not set it.

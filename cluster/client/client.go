@@ -23,7 +23,7 @@ import (
 	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/job/rng"
 )

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"carillon/cluster/pki"
-	"carillon/internal/testing/pkitest"
-	"carillon/internal/testing/testtool"
+	"carillon/cluster/pki/pkitest"
+	"carillon/internal/testtool"
 )
 
 // A program that runs for long outlives its certificate. Its next request that fails names the cause.

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"carillon/cluster/api"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/train"
 )

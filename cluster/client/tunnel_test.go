@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"carillon/cluster/api"
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/pkitest"
-	"carillon/internal/testing/testtool"
+	"carillon/cluster/pki/pkitest"
+	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 )
 
 // tunnel forwards connections to an address, each after a delay, as a cloud's port forwarding does. It returns its own address.

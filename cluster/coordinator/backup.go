@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"carillon/cluster/backup"
 	"carillon/cluster/ledger"
-	"carillon/internal/cluster/backup"
 )
 
 const (

@@ -10,10 +10,10 @@ import (
 	"strings"
 
 	"carillon/cluster/api"
+	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
-	"carillon/internal/cluster/leader"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 )
 
 // JoinRequest is what a machine sends to get a certificate if it has none that is valid. It

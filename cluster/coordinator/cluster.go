@@ -16,7 +16,7 @@ import (
 
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/internal/durable"
 	"carillon/job"
 )

@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"carillon/cluster/api"
-	"carillon/internal/cluster/leader"
+	"carillon/cluster/leader"
 	"carillon/job"
 )
 

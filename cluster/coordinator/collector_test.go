@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"carillon/cluster/api"
-	"carillon/internal/cluster/schedule"
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/testtool"
+	"carillon/cluster/schedule"
+	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/train"
 )

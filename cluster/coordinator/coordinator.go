@@ -11,10 +11,10 @@ import (
 	"syscall"
 	"time"
 
+	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
-	"carillon/internal/cluster/leader"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/objstore"
 )
 

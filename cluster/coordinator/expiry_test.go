@@ -11,8 +11,8 @@ import (
 
 	"carillon/cluster/api"
 	"carillon/cluster/pki"
-	"carillon/internal/testing/pkitest"
-	"carillon/internal/testing/testtool"
+	"carillon/cluster/pki/pkitest"
+	"carillon/internal/testtool"
 	"carillon/internal/version"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"carillon/allreduce"
 	"carillon/checkpoint"
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/testtool"
+	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/train"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"carillon/cluster/api"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 )
 
 // Raft replaces a leader that is silent. It does not notice one that no node can reach, whose

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"carillon/cluster/api"
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/pkitest"
-	"carillon/internal/testing/testtool"
+	"carillon/cluster/pki/pkitest"
+	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/job"
 )
 

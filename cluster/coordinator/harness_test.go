@@ -15,9 +15,9 @@ import (
 
 	"carillon/cluster/api"
 	"carillon/cluster/pki"
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/pkitest"
-	"carillon/internal/testing/testtool"
+	"carillon/cluster/pki/pkitest"
+	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/objstore"

@@ -8,8 +8,8 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/cluster/api"
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/testtool"
+	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/objstore"
 )

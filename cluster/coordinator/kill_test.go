@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/objstore/dir"
 )
 

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/testtool"
+	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 )
 
 // The ssh connections of carillon launch break, so the coordinator and the node are told to leave at the same moment.

@@ -19,10 +19,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"carillon/cluster/api"
-	"carillon/internal/cluster/schedule"
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/pkitest"
-	"carillon/internal/testing/testtool"
+	"carillon/cluster/pki/pkitest"
+	"carillon/cluster/schedule"
+	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/job"
 )
 

@@ -11,9 +11,9 @@ import (
 	"slices"
 	"time"
 
+	"carillon/cluster/backup"
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
-	"carillon/internal/cluster/backup"
 	"carillon/internal/durable"
 	"carillon/job"
 	"carillon/objstore"

@@ -14,12 +14,12 @@ import (
 	"time"
 
 	"carillon/cluster/api"
+	"carillon/cluster/backup"
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
-	"carillon/internal/cluster/backup"
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/pkitest"
-	"carillon/internal/testing/testtool"
+	"carillon/cluster/pki/pkitest"
+	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/objstore"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"carillon/cluster/api"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/internal/version"
 	"carillon/job"
 )

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"carillon/checkpoint"
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/testtool"
+	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/job"
 )
 

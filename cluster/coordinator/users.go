@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"carillon/cluster/api"
+	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
-	"carillon/internal/cluster/leader"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/job"
 )
 

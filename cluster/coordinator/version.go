@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
+	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
-	"carillon/internal/cluster/leader"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/internal/version"
 	"carillon/job"
 	"carillon/job/recipe"

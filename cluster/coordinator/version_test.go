@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"carillon/cluster/api"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/job/recipe"
 )

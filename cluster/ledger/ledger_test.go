@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.uber.org/goleak"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 func TestMain(m *testing.M) {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"carillon/internal/cluster/schedule"
+	"carillon/cluster/schedule"
 	"carillon/internal/errcode"
 	"carillon/job"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"carillon/checkpoint"
-	"carillon/internal/cluster/schedule"
+	"carillon/cluster/schedule"
 	"carillon/job"
 	"carillon/train/roster"
 )

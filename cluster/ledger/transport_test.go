@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 func TestCloseWaitsForAHeartbeat(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"carillon/cluster/pki"
-	"carillon/internal/testing/pkitest"
-	"carillon/internal/testing/testtool"
+	"carillon/cluster/pki/pkitest"
+	"carillon/internal/testtool"
 )
 
 // secured returns the configurations of voters with certificates.

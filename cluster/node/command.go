@@ -12,10 +12,10 @@ import (
 	"runtime/debug"
 	"strings"
 
+	"carillon/backend"
 	"carillon/cluster/pki"
 	"carillon/internal/subprocess"
 	"carillon/job"
-	"carillon/model/backend"
 )
 
 // RecomputeFlag names the flag that turns on gradient checkpointing on the CPU.

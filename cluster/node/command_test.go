@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 // The agent sends SIGTERM only once, perhaps before Command has begun. Command ends its process, so it runs in a child.

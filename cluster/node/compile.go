@@ -14,15 +14,15 @@ import (
 	"slices"
 
 	"carillon/allreduce"
-	"carillon/internal/cluster/wire"
+	"carillon/backend"
+	"carillon/checkpoint/upload"
+	"carillon/cluster/wire"
 	"carillon/internal/errcode"
-	"carillon/internal/model/devices"
-	"carillon/internal/model/upload"
 	"carillon/internal/safetensors"
 	"carillon/internal/watchdog"
 	"carillon/job"
 	"carillon/model"
-	"carillon/model/backend"
+	"carillon/model/devices"
 	"carillon/train"
 )
 

@@ -6,7 +6,7 @@ import (
 	"errors"
 
 	"carillon/cluster/pki"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/internal/errcode"
 	"carillon/job"
 )

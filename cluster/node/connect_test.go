@@ -6,7 +6,7 @@ import (
 	"net"
 	"testing"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 // A node can leave while it waits for a coordinator.

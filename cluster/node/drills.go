@@ -4,7 +4,7 @@ import (
 	"os"
 	"syscall"
 
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/job"
 )
 

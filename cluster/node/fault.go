@@ -8,10 +8,10 @@ import (
 	"slices"
 	"syscall"
 
+	"carillon/backend"
 	"carillon/internal/diskspace"
 	"carillon/internal/errcode"
 	"carillon/internal/watchdog"
-	"carillon/model/backend"
 	"carillon/objstore"
 	"carillon/objstore/open"
 )

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/internal/errcode"
 	"carillon/job"
 	"carillon/train"

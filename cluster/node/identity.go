@@ -4,7 +4,7 @@ import (
 	"encoding/hex"
 	"fmt"
 
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/job"
 )
 

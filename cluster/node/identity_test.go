@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/job/recipe"
 )

@@ -11,7 +11,7 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/checkpoint/inputs"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/methods"

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"carillon/checkpoint"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/model"

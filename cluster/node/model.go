@@ -7,10 +7,10 @@ import (
 	"runtime/metrics"
 	"sync/atomic"
 
+	"carillon/backend"
 	"carillon/engine"
 	"carillon/internal/timeline"
 	"carillon/model"
-	"carillon/model/backend"
 	"carillon/objstore"
 	"carillon/train"
 )

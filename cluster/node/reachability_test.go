@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/train"
 	"carillon/train/roster"

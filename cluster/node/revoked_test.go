@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 // A coordinator that was revoked later has sent a roster with a high number, which hides all true

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"carillon/checkpoint"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/objstore"
 	"carillon/train"

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"carillon/checkpoint"
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/testtool"
+	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 	"carillon/objstore"
 	"carillon/train"
 )

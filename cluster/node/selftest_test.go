@@ -6,11 +6,11 @@ import (
 	"slices"
 	"testing"
 
+	"carillon/backend"
+	"carillon/backend/backendtest"
+	"carillon/cluster/wire"
 	"carillon/engine"
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/backendtest"
 	"carillon/job/recipe"
-	"carillon/model/backend"
 )
 
 // compileOn compiles a tiny job for a backend, without some of its devices.

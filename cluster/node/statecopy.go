@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"carillon/checkpoint"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/train"
 )
 

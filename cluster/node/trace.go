@@ -4,8 +4,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"carillon/backend"
 	"carillon/internal/timeline"
-	"carillon/model/backend"
 )
 
 // TraceEnv is the environment variable that names a directory for performance traces. If it is set, each node times its

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 func authority(t testing.TB) *Authority {

@@ -13,9 +13,9 @@ import (
 
 	"github.com/spf13/cobra/doc"
 
+	"carillon/backend/xlaplugin"
 	"carillon/cmd/internal/cli"
 	"carillon/internal/durable"
-	"carillon/internal/xlaplugin"
 )
 
 func main() {

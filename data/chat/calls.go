@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/internal/data/ordered"
+	"carillon/data/ordered"
 	"carillon/internal/jinja"
 	"carillon/job"
 )

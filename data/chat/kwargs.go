@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"maps"
 
-	"carillon/internal/data/ordered"
+	"carillon/data/ordered"
 	"carillon/internal/jinja"
 	"carillon/job"
 )

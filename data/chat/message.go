@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 
-	"carillon/internal/data/ordered"
+	"carillon/data/ordered"
 )
 
 // Message is one turn of a conversation.

@@ -14,8 +14,8 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/data/ordered"
 	"carillon/internal/bounded"
-	"carillon/internal/data/ordered"
 	"carillon/internal/english"
 	"carillon/internal/jinja"
 	"carillon/internal/tokenizer"

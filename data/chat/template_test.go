@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/tokenizertest"
 	"carillon/internal/tokenizer"
+	"carillon/internal/tokenizer/tokenizertest"
 )
 
 // goldenChat is a line of testdata/goldens.jsonl: a conversation as transformers

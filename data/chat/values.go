@@ -1,7 +1,7 @@
 package chat
 
 import (
-	"carillon/internal/data/ordered"
+	"carillon/data/ordered"
 	"carillon/internal/jinja"
 )
 

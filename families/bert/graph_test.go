@@ -11,7 +11,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
-	"carillon/internal/testing/backendtest"
+	"carillon/backend/backendtest"
 	"carillon/job/rng"
 	"carillon/nn"
 )

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 func TestAFileSystemWithoutLocksIsNamed(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 func TestReplaceDir(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"carillon/internal/hub"
-	"carillon/internal/testing/hubtest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/hub/hubtest"
+	"carillon/internal/testtool"
 )
 
 func setUmask(t *testing.T, mask int) {

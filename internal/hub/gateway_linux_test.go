@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/hubtest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/hub/hubtest"
+	"carillon/internal/testtool"
 )
 
 // serveWithOwnCA serves a hub with me/bell over HTTPS, and returns the file with its CA.

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"carillon/internal/hub"
-	"carillon/internal/testing/hubtest"
+	"carillon/internal/hub/hubtest"
 )
 
 // model returns a repository with large and small files, some of which Carillon does not read.

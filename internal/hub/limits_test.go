@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"carillon/internal/hub"
-	"carillon/internal/testing/hubtest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/hub/hubtest"
+	"carillon/internal/testtool"
 	carillonmodel "carillon/model"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"carillon/internal/hub"
-	"carillon/internal/testing/hubtest"
+	"carillon/internal/hub/hubtest"
 )
 
 func check(t *testing.T, err error) {

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"carillon/internal/hub"
-	"carillon/internal/testing/hubtest"
+	"carillon/internal/hub/hubtest"
 )
 
 var ring = hub.Repo{Kind: hub.Model, ID: "me/ring", Revision: "main"}

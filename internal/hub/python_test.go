@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/hubtest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/hub/hubtest"
+	"carillon/internal/testtool"
 )
 
 // startWithPython starts a hub for a test that runs huggingface_hub on the same cache.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"carillon/internal/hub"
-	"carillon/internal/testing/hubtest"
+	"carillon/internal/hub/hubtest"
 )
 
 func TestShortNames(t *testing.T) {

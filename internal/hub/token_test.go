@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"carillon/internal/testing/hubtest"
+	"carillon/internal/hub/hubtest"
 	"carillon/objstore"
 )
 

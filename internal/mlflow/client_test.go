@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"carillon/internal/mlflow"
-	"carillon/internal/testing/mlflowtest"
+	"carillon/internal/mlflow/mlflowtest"
 )
 
 // getRun sends one request. The variables are NAME=value, separated by spaces, without the prefix MLFLOW_.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"carillon/internal/floatbytes"
-	"carillon/internal/testing/storetest"
+	"carillon/objstore/storetest"
 )
 
 // newFile resets the shared file, so that it is created again under dir, and lowers OnHeap.

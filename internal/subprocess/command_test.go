@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"carillon/internal/subprocess"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 func start(t *testing.T, c subprocess.Command) *subprocess.Process {

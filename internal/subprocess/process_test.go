@@ -15,7 +15,7 @@ import (
 
 	"carillon/internal/errcode"
 	"carillon/internal/subprocess"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 const (

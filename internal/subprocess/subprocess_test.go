@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"carillon/internal/subprocess"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 func TestContextEndsWithTheInput(t *testing.T) {

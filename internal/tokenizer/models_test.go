@@ -12,7 +12,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 // modelCase is a line of testdata/models.jsonl or bytelevel.jsonl: a small random model with many ties and unknown

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"testing"
 
-	"carillon/internal/testing/testtool"
-	"carillon/internal/testing/tokenizertest"
+	"carillon/internal/testtool"
+	"carillon/internal/tokenizer/tokenizertest"
 
 	"github.com/dlclark/regexp2/v2"
 	"pgregory.net/rapid"

@@ -9,13 +9,14 @@ import (
 	"strings"
 
 	"carillon/data"
-	"carillon/internal/data/guess"
-	"carillon/internal/data/records"
+	"carillon/data/guess"
+	"carillon/data/records"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/launch"
-	"carillon/launch/plan"
+	"carillon/plan"
+	"carillon/plan/memory"
 	"carillon/run"
 )
 
@@ -88,9 +89,9 @@ func (v *Preview) fill(ctx context.Context, w Worker, recipe recipe.Recipe) erro
 		v.BatchSize = p.Spec.BatchSize
 	}
 
-	memory, err := launch.Local{}.PredictMemory(ctx, w.Env, p)
-	v.Memory, _ = memory.Host()
-	if tooLarge, ok := errors.AsType[*launch.TooLargeError](err); ok {
+	predicted, err := launch.Local{}.PredictMemory(ctx, w.Env, p)
+	v.Memory, _ = predicted.Host()
+	if tooLarge, ok := errors.AsType[*memory.TooLargeError](err); ok {
 		// The job is too large for this machine. Only warn about that, because a cluster may have enough memory.
 		v.Warnings = append(v.Warnings, tooLarge.Error())
 		return nil

@@ -16,6 +16,7 @@ import (
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/launch"
+	"carillon/plan/memory"
 	"carillon/run"
 )
 
@@ -60,7 +61,7 @@ func encodeError(err error) *wireError {
 
 	e := &wireError{Text: err.Error(), Code: errcode.Of(err), Stopped: errors.Is(err, launch.ErrStopped)}
 	_, isInput := errors.AsType[*job.InputError](err)
-	_, isTooLarge := errors.AsType[*launch.TooLargeError](err)
+	_, isTooLarge := errors.AsType[*memory.TooLargeError](err)
 	e.BadInput = isInput || isTooLarge
 	e.OutOfMemory = errors.Is(err, errMemoryLimit)
 

@@ -9,7 +9,7 @@ import (
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/launch"
-	"carillon/launch/plan"
+	"carillon/plan"
 	"carillon/run"
 )
 

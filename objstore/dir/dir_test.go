@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testing/storetest"
 	"carillon/objstore"
+	"carillon/objstore/storetest"
 )
 
 func TestDir(t *testing.T) {

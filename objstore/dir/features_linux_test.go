@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/objstore"
 )
 

@@ -6,8 +6,8 @@ import (
 	"syscall"
 	"testing"
 
-	"carillon/internal/testing/storetest"
 	"carillon/objstore"
+	"carillon/objstore/storetest"
 )
 
 func TestAFullDiskIsReportedAndLeavesNoPartialObject(t *testing.T) {

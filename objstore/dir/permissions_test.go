@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"testing"
 
-	"carillon/internal/testing/storetest"
 	"carillon/objstore"
+	"carillon/objstore/storetest"
 )
 
 // openBelow opens a new store in a directory with the given mode.

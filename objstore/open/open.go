@@ -23,7 +23,7 @@ type remoteStore struct {
 }
 
 // remoteStores maps each URL scheme to the parser of its addresses. To add a kind of store,
-// write a package that passes internal/testing/storetest, and a row here.
+// write a package that passes objstore/storetest, and a row here.
 var remoteStores = map[string]func(address string) (remoteStore, error){
 	s3.Scheme: func(address string) (remoteStore, error) {
 		a, err := s3.ParseAddress(address)

@@ -16,9 +16,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"carillon/checkpoint"
-	"carillon/internal/testing/s3test"
 	"carillon/objstore"
 	"carillon/objstore/open"
+	"carillon/objstore/s3/s3test"
 )
 
 // BenchmarkBesidePlain compares two ways to store and read 256 MiB in a bucket, in turns: as

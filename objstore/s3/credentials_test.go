@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testing/s3test"
 	"carillon/objstore"
+	"carillon/objstore/s3/s3test"
 )
 
 // clearCredentials removes all credentials of the test's process.

@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testing/s3test"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/objstore"
+	"carillon/objstore/s3/s3test"
 )
 
 // A fault replaces the normal handling of one request.

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testing/s3test"
-	"carillon/internal/testing/storetest"
 	"carillon/objstore"
+	"carillon/objstore/s3/s3test"
+	"carillon/objstore/storetest"
 )
 
 // open returns an empty store in the server's bucket.

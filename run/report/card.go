@@ -10,12 +10,12 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"carillon/export"
+	"carillon/export/inspect"
 	"carillon/internal/hub"
-	"carillon/internal/model/inspect"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
-	"carillon/model/export"
 	"carillon/run"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/model/inspect"
+	"carillon/export/inspect"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"

@@ -6,12 +6,12 @@ import (
 	"strconv"
 	"strings"
 
+	"carillon/export"
+	"carillon/export/inspect"
 	"carillon/internal/hub"
-	"carillon/internal/model/inspect"
-	"carillon/internal/model/sentence"
 	"carillon/job"
 	"carillon/job/tasks"
-	"carillon/model/export"
+	"carillon/model/sentence"
 )
 
 const textUsage = `from sentence_transformers import SentenceTransformer

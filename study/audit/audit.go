@@ -23,9 +23,9 @@ import (
 	"slices"
 
 	"carillon"
+	"carillon/data/schema"
+	"carillon/data/swap"
 	"carillon/eval"
-	"carillon/internal/data/schema"
-	"carillon/internal/data/swap"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"

@@ -10,9 +10,9 @@ import (
 	"carillon"
 	"carillon/data"
 	"carillon/eval"
-	"carillon/internal/model/feature/words"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
+	"carillon/model/feature/words"
 	"carillon/predict"
 	"carillon/study/audit"
 )

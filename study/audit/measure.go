@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"carillon"
+	"carillon/data/schema"
+	"carillon/data/swap"
 	"carillon/eval"
-	"carillon/internal/data/schema"
-	"carillon/internal/data/swap"
 	"carillon/predict"
 )
 

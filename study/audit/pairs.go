@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"carillon/data"
+	"carillon/data/records"
 	"carillon/eval"
-	"carillon/internal/data/records"
 	"carillon/internal/english"
 	"carillon/job"
 	"carillon/metrics"

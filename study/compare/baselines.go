@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"carillon"
+	"carillon/data/schema"
 	"carillon/eval"
-	"carillon/internal/data/schema"
-	"carillon/internal/model/feature/words"
 	"carillon/job/tasks"
+	"carillon/model/feature/words"
 	"carillon/run"
 	"carillon/study/trial"
 )

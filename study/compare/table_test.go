@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/data/schema"
 	"carillon/eval"
-	"carillon/internal/data/schema"
 	"carillon/job/tasks"
 	"carillon/metrics"
 )

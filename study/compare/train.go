@@ -7,9 +7,9 @@ import (
 	"os"
 	"slices"
 
+	"carillon/export"
 	"carillon/job"
 	"carillon/job/recipe"
-	"carillon/model/export"
 	"carillon/study/trial"
 )
 

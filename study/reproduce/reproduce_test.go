@@ -13,9 +13,9 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testing/infertest"
-	"carillon/internal/testing/testtool"
-	"carillon/model/backend"
+	"carillon/backend"
+	"carillon/export/infertest"
+	"carillon/internal/testtool"
 	"carillon/run"
 	"carillon/shard"
 )

@@ -10,9 +10,9 @@ import (
 	"slices"
 
 	"carillon"
+	"carillon/backend"
+	"carillon/export"
 	"carillon/job"
-	"carillon/model/backend"
-	"carillon/model/export"
 	"carillon/run"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/export"
 	"carillon/internal/hub"
-	"carillon/model/export"
 	"carillon/predict"
 	"carillon/run"
 )

@@ -20,8 +20,8 @@ import (
 	"strings"
 
 	"carillon"
+	"carillon/backend"
 	"carillon/internal/version"
-	"carillon/model/backend"
 	"carillon/predict"
 	"carillon/run"
 	"carillon/run/report"

@@ -11,11 +11,11 @@ import (
 	"testing"
 
 	"carillon"
+	"carillon/backend"
+	"carillon/export/infertest"
 	"carillon/internal/hub"
-	"carillon/internal/testing/infertest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/launch"
-	"carillon/model/backend"
 	"carillon/predict"
 )
 

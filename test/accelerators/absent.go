@@ -9,7 +9,7 @@ import (
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/shapes"
 
-	"carillon/model/backend"
+	"carillon/backend"
 )
 
 // absent stands in for a GPU or TPU that this machine does not have. Its buffers have shapes, but no data. Programs

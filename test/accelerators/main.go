@@ -24,8 +24,8 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/backend"
 	"carillon/internal/parallel"
-	"carillon/model/backend"
 )
 
 var (

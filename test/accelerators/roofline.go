@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
-	graphcost "carillon/internal/model/cost"
-	"carillon/launch/steptime"
+	graphcost "carillon/model/cost"
+	"carillon/plan/steptime"
 )
 
 // cost is the estimated cost of running programs. It excludes transfers and waiting.

@@ -11,15 +11,15 @@ import (
 	"slices"
 
 	"carillon/allreduce"
-	"carillon/internal/model/decoding"
-	"carillon/internal/model/devicequant"
-	"carillon/internal/testing/tokenizertest"
+	"carillon/backend"
+	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/job/tasks"
-	"carillon/launch"
 	"carillon/model"
-	"carillon/model/backend"
+	"carillon/model/decoding"
+	"carillon/model/devicequant"
+	"carillon/plan/memory"
 	"carillon/shard"
 )
 
@@ -29,7 +29,7 @@ type result struct {
 	programs       int     // number of distinct programs, including those for evaluation and generation
 	weights        int64   // bytes on the device between steps
 	peak           int64   // peak bytes on the device
-	predicted      int64   // peak bytes as launch.MemoryPlan predicts them
+	predicted      int64   // peak bytes as memory.Plan predicts them
 	estimated      float64 // seconds on a GPU, as train --dry-run estimates them from the graphs
 	downloads      int64   // number of blocking copies from the device
 	aliasedCache   int64   // bytes of the KV cache that are updated in place
@@ -145,7 +145,7 @@ func (r *run) measureStep() (res result, err error) {
 	if err != nil {
 		return res, err
 	}
-	plan := launch.NewMemoryPlan(r.spec, facts)
+	plan := memory.NewPlan(r.spec, facts)
 	plan.Kind = r.backend.Kind()
 	plan, err = plan.OnBackend()
 	if err != nil {

@@ -11,9 +11,9 @@ import (
 	"path/filepath"
 	"strings"
 
-	"carillon/internal/xlaplugin"
-	"carillon/launch/steptime"
-	"carillon/model/backend"
+	"carillon/backend"
+	"carillon/backend/xlaplugin"
+	"carillon/plan/steptime"
 )
 
 // target is a device that programs are compiled for.

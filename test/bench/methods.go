@@ -9,11 +9,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
+	"carillon/backend"
 	"carillon/job"
-	"carillon/model/backend"
 )
 
 // pythonEnv is the environment variable that names a Python interpreter with the packages torch, peft and
@@ -50,6 +51,12 @@ func methodsSection(ctx context.Context, r *report, turns int, only *regexp.Rege
 		return nil
 	}
 
+	names := methodNames
+	if err := exec.CommandContext(ctx, os.Getenv(pythonEnv), "-c", "import adapters").Run(); err != nil {
+		r.printf("The method adapter is not measured: %s cannot import adapters, which needs transformers 4.\n", pythonEnv)
+		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == "adapter" })
+	}
+
 	rows := [][]string{
 		{
 			"model", "method", "trained", "carillon, tokens/s", "PyTorch, tokens/s", "times as fast", "by CPU time", "carillon, MiB",
@@ -58,13 +65,13 @@ func methodsSection(ctx context.Context, r *report, turns int, only *regexp.Rege
 	}
 	var versions string
 	for _, s := range shapes {
-		m, err := measureShape(ctx, s, turns, only)
+		m, err := measureShape(ctx, s, names, turns, only)
 		if err != nil {
 			return fmt.Errorf("%s beside PyTorch: %w", s.title, err)
 		}
 		for i, got := range m {
 			if got != nil {
-				rows = append(rows, got.row(s, methodNames[i]))
+				rows = append(rows, got.row(s, names[i]))
 				versions = got.versions
 			}
 		}
@@ -121,15 +128,15 @@ func (m measured) row(s shape, method string) []string {
 	}
 }
 
-// measureShape returns a result for each of methodNames. The result is nil for a method that the pattern does not match.
-func measureShape(ctx context.Context, s shape, turns int, only *regexp.Regexp) (all []*measured, err error) {
+// measureShape returns a result for each named method. The result is nil for a method that the pattern does not match.
+func measureShape(ctx context.Context, s shape, names []string, turns int, only *regexp.Regexp) (all []*measured, err error) {
 	dir, err := os.MkdirTemp("", "bench")
 	if err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
 
-	for _, method := range methodNames {
+	for _, method := range names {
 		if !only.MatchString(s.name + "/" + method) {
 			all = append(all, nil)
 			continue

@@ -12,10 +12,10 @@ import (
 	"strings"
 	"time"
 
+	"carillon/backend"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/model"
-	"carillon/model/backend"
 )
 
 // stepVerb is the argument with which this program starts itself as a child process. The child runs Carillon's

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"carillon/allreduce"
+	"carillon/cluster/wire"
 	"carillon/engine"
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/enginetest"
+	"carillon/engine/enginetest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/shard"

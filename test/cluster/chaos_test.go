@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"carillon/backend"
 	"carillon/cluster/ledger"
-	"carillon/internal/testing/infertest"
-	"carillon/model/backend"
+	"carillon/export/infertest"
 	"carillon/run"
 	"carillon/train"
 )

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"carillon/cluster/api"
-	"carillon/internal/testing/s3test"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
+	"carillon/objstore/s3/s3test"
 	"carillon/run"
 )
 

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"carillon/backend"
 	"carillon/cluster/api"
-	"carillon/model/backend"
 )
 
 // deviceFaults take long, and need the fake GPU. Each lasts until the cluster has dealt with it.

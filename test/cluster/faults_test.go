@@ -11,7 +11,7 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/cluster/ledger"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 // fault is a kind of fault.

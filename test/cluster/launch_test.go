@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/run"
 )

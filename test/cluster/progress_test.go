@@ -10,7 +10,7 @@ import (
 	"carillon/cluster/api"
 	"carillon/cluster/client"
 	"carillon/cluster/pki"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/train/roster"
 )

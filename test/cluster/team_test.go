@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"carillon/backend"
 	"carillon/checkpoint"
-	"carillon/model/backend"
 	"carillon/run"
 )
 

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/testtool"
-	"carillon/model/backend"
+	"carillon/backend"
+	"carillon/backend/backendtest"
+	"carillon/internal/testtool"
 )
 
 // A job quantizes on the device only with more than 33 million trainable parameters. The unit tests of device quantization
@@ -16,7 +16,7 @@ import (
 // The unit test covers q8, q16 and q32, from float32 and from bfloat16, with numbers of every magnitude.
 func TestIntegersAreThoseOfTheHost(t *testing.T) {
 	begin(t)
-	binary := buildTests(t, "internal/model/devicequant")
+	binary := buildTests(t, "model/devicequant")
 
 	kinds := []string{"l4", "rtx5090"}
 	if testing.Short() || !emulated {

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/infertest"
-	"carillon/internal/testing/tokenizertest"
+	"carillon/backend/backendtest"
+	"carillon/export/infertest"
+	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job/tasks"
 	"carillon/run"
 )

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/testtool"
+	"carillon/backend"
+	"carillon/internal/testtool"
 	"carillon/job/tasks"
-	"carillon/model/backend"
 )
 
 // nvidiaDir returns the directory of NVIDIA's installed wheels.

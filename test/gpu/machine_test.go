@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/testtool"
-	"carillon/model/backend"
+	"carillon/backend"
+	"carillon/internal/testtool"
 )
 
 // machine runs commands on a backend. Its commands share their GPUs with each other, but not with another machine's.

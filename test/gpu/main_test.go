@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/model/backend"
+	"carillon/backend"
 )
 
 var (

@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"carillon"
+	"carillon/backend"
 	"carillon/job/tasks"
-	"carillon/launch"
-	"carillon/model/backend"
+	"carillon/plan/memory"
 )
 
 // failedAllocation is in a node's log if XLA has refused an allocation, which it does only after ten seconds.
@@ -34,7 +34,7 @@ func predictMemory(t *testing.T, j tinyJob) (least, all int64) {
 	p, err := carillon.NewPlan(t.Context(), carillon.Env{Offline: true}, recipe)
 	check(t, err)
 
-	plan := launch.NewMemoryPlan(p.Spec, p.Base)
+	plan := memory.NewPlan(p.Spec, p.Base)
 	plan.Kind = backend.CUDA
 	plan, err = plan.OnBackend()
 	check(t, err)
@@ -148,5 +148,5 @@ func TestAJobThatBarelyFitsIsEvaluated(t *testing.T) {
 func TestAFailedProgramKeepsNoMemory(t *testing.T) {
 	notInShort(t)
 	begin(t)
-	newMachine(t, "l4").runTest(buildTests(t, "model/backend"), "TestAFailedProgramKeepsNoMemory")
+	newMachine(t, "l4").runTest(buildTests(t, "backend"), "TestAFailedProgramKeepsNoMemory")
 }

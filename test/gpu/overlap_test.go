@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"carillon/backend/offload"
 	"carillon/cluster/node"
-	"carillon/internal/model/offload"
 	"carillon/job/tasks"
 )
 

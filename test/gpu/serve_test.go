@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testing/testtool"
+	"carillon/backend"
+	"carillon/internal/testtool"
 	"carillon/job/tasks"
-	"carillon/model/backend"
 )
 
 // The job's node shares the GPU with the server, which has used it before and uses it again.

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/backend"
+	"carillon/export/infertest"
 	"carillon/families"
-	"carillon/internal/testing/infertest"
 	"carillon/job"
 	"carillon/job/tasks"
-	"carillon/model/backend"
 	"carillon/predict"
 )
 

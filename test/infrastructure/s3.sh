@@ -1,7 +1,7 @@
 # MinIO or SeaweedFS passes the tests of every store, decides between two leaders, and holds a job that loses a node and its leader.
 source test/infrastructure/common.sh
 
-export AWS_ACCESS_KEY_ID=carillon AWS_SECRET_ACCESS_KEY=a-secret-of-the-tests # as in internal/testing/s3test
+export AWS_ACCESS_KEY_ID=carillon AWS_SECRET_ACCESS_KEY=a-secret-of-the-tests # as in objstore/s3/s3test
 export CARILLON_TEST_S3=http://127.0.0.1:9000
 store="s3://bucket/team?endpoint=$CARILLON_TEST_S3"
 

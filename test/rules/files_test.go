@@ -19,22 +19,22 @@ var fileRules = []struct {
 	{
 		regexp.MustCompile(`os\.(Rename|Link|WriteFile)\(`), []string{""},
 		"after a power failure the file may be empty or gone: use internal/durable", map[string]string{
-			"internal/durable/":               "it is the rule",
-			"objstore/dir/":                   "syncs the file before, and the folder after",
-			"model/export/":                   "syncs all files of an export before it gets its name",
-			"internal/cluster/bundle/host.go": "syncs all files of a bundle before it gets its name",
-			"objectives/grader/":              "a temporary file that ends with the process",
-			"model/shared.go":                 "checks a hash whenever it opens the file, and writes it again if that is wrong",
-			"internal/model/feature/cache.go": "checks a hash whenever it opens the file, and computes again what is wrong",
+			"internal/durable/":      "it is the rule",
+			"objstore/dir/":          "syncs the file before, and the folder after",
+			"export/":                "syncs all files of an export before it gets its name",
+			"cluster/bundle/host.go": "syncs all files of a bundle before it gets its name",
+			"objectives/grader/":     "a temporary file that ends with the process",
+			"model/shared.go":        "checks a hash whenever it opens the file, and writes it again if that is wrong",
+			"model/feature/cache.go": "checks a hash whenever it opens the file, and computes again what is wrong",
 		},
 	},
 	{
 		regexp.MustCompile(`os\.ReadFile\(`),
-		[]string{"model/", "internal/model/", "data/", "internal/data/", "families/", "internal/tokenizer/", "internal/safetensors/"},
-		"a stranger's file may fill the memory: use internal/bounded", map[string]string{
-			"model/backend/":         "files of this machine, and of a plugin with a known hash",
-			"internal/model/nvidia/": "files of this machine",
+		[]string{
+			"model/", "export/", "predict/infer/", "checkpoint/upload/", "data/", "families/",
+			"internal/tokenizer/", "internal/safetensors/",
 		},
+		"a stranger's file may fill the memory: use internal/bounded", nil,
 	},
 }
 

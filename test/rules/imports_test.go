@@ -21,10 +21,10 @@ func matches(patterns, pkg string) bool {
 var detours = []struct {
 	packages, imports, why string
 }{
-	{"cmd/...", "launch launch/plan eval predict internal/model/feature/... shard model model/infer data",
+	{"cmd/...", "launch plan eval predict model/feature/... shard model predict/infer data",
 		"commands use the root package"},
-	{"study/... serve/...", "launch internal/model/feature model/infer", "they train and open models through the root package"},
-	{"run/... internal/run/... eval predict launch/plan", "cluster/... internal/cluster/...",
+	{"study/... serve/...", "launch model/feature predict/infer", "they train and open models through the root package"},
+	{"run/... eval predict/... plan", "cluster/...",
 		"a result does not depend on where it was trained"},
 }
 
@@ -45,9 +45,9 @@ var independent = []struct {
 	packages, except, of, why string
 }{
 	{
-		packages: "model/... internal/model/...",
-		except:   "internal/model/feature/words", // It is the TF-IDF baseline, which is fitted to examples and runs no model.
-		of:       "internal/data/records",
+		packages: "backend/... model/... export/... predict/infer",
+		except:   "model/feature/words", // It is the TF-IDF baseline, which is fitted to examples and runs no model.
+		of:       "data/records",
 		why:      "it would link the readers of Excel and Parquet into every program that runs a model",
 	},
 }

@@ -2,6 +2,7 @@ package rules
 
 import (
 	"cmp"
+	"os"
 	"strings"
 	"testing"
 )
@@ -14,17 +15,16 @@ var layers = []struct {
 	{"cmd test deploy", "commands, and tests of the whole system: nothing imports them"},
 	{"serve study", "the server, and what takes several runs: they use the API"},
 	{".", "the API: plan, train, open, evaluate, predict"},
-	{"launch", "plans a job, trains it here or elsewhere, and ends with its scores and report"},
+	{"launch", "runs a job here or elsewhere, and ends with its scores and report"},
 	{"eval", "scores a model's predictions, and compares them with baselines"},
-	{"predict", "opens and runs a model, wherever it was trained, and knows nothing of scores"},
-	{"cluster run", "the machines that train, and the record that a run leaves"},
+	{"plan predict", "a job is planned before it runs, and a model predicts wherever it was trained; neither knows scores"},
+	{"run", "the record that a run leaves"},
+	{"cluster export", "the machines that train know nothing of the formats that other programs read"},
 	{"model", "needs weights, but not to know which machines train them"},
 	{"train data", "the step sees a model as an interface, and text does not depend on how a step runs"},
-	{"engine", "runs lanes on devices, and knows neither other nodes nor architectures"},
-	{"families methods objectives", "a model, what is trained in it and its loss are independent of each other"},
-	{"checkpoint shard nn", "what is saved, the tokenized examples and the layers are the same for every method"},
-	{"allreduce objstore metrics", "integer sums, stored objects and scores do not know where their numbers come from"},
-	{"job", "settings, recipes, tasks, ids and random numbers, which everything above may use"},
+	{"engine checkpoint families methods objectives", "running lanes, saving, architectures, what is trained and losses are independent"},
+	{"allreduce shard nn metrics", "integer sums, tokenized examples, layers and scores are the same for every method"},
+	{"job backend objstore", "settings, devices and stored objects, which everything above may use"},
 	{"internal", "general-purpose packages know nothing about jobs"},
 }
 
@@ -36,22 +36,8 @@ func TestLayers(t *testing.T) {
 		}
 	}
 
-	// internal/cluster belongs to the layer of cluster, and so on.
-	folderOf := func(pkg string) string {
-		top, rest, _ := strings.Cut(pkg, "/")
-		second, _, _ := strings.Cut(rest, "/")
-		if _, isLayer := layerOf[second]; isLayer && top == "internal" {
-			return second
-		}
-		return cmp.Or(top, ".")
-	}
-
 	seen := map[string]bool{}
 	for pkg, imports := range importsOf(t) {
-		if matches("internal/testing/...", pkg) {
-			continue // Test support may import any package.
-		}
-
 		folder := folderOf(pkg)
 		from, ok := layerOf[folder]
 		if !ok {
@@ -78,6 +64,41 @@ func TestLayers(t *testing.T) {
 			if !seen[folder] {
 				t.Errorf("layers names %s, which holds no Go code", folder)
 			}
+		}
+	}
+}
+
+// folderOf returns the top-level folder of a path, or "." for the root package.
+func folderOf(path string) string {
+	top, _, _ := strings.Cut(path, "/")
+	return cmp.Or(top, ".")
+}
+
+// The design page shows the layers in their order.
+func TestTheDesignPageShowsTheLayers(t *testing.T) {
+	_, section, _ := strings.Cut(string(must(os.ReadFile("docs/internals/design.md"))), "\n## Layers\n")
+	_, tree, _ := strings.Cut(section, "```\n")
+	tree, _, _ = strings.Cut(tree, "```")
+
+	var rows []string
+	for line := range strings.Lines(strings.ReplaceAll(tree, "*.go", "./")) {
+		var folders []string
+		for _, word := range strings.Fields(line) {
+			if folder, ok := strings.CutSuffix(word, "/"); ok {
+				folders = append(folders, folder)
+			}
+		}
+		rows = append(rows, strings.Join(folders, " "))
+	}
+
+	for i, l := range layers {
+		if i >= len(rows) || rows[i] != l.folders {
+			t.Errorf("line %d of the tree in design.md should show the folders %s", i+1, l.folders)
+		}
+	}
+	for _, folder := range strings.Fields(strings.Join(rows, " ")) {
+		if _, err := os.Stat(folder); err != nil {
+			t.Errorf("design.md shows a folder that does not exist: %v", err)
 		}
 	}
 }

@@ -14,9 +14,9 @@ var inexact = regexp.MustCompile(`^math\.(A?(?i:sin|cos|tan)h?|Atan2|Sincos|Cbrt
 
 // mayBeInexact matches the packages that may call them, and import gonum, which does.
 var mayBeInexact = regexp.MustCompile(`^(` + strings.Join([]string{
-	"internal/strictmath",                              // only for cases that are exact
-	"internal/model/feature",                           // fitted classifiers are reproducible on one architecture only
-	"metrics|run|internal/run|study/audit|study/trial", // scores and plots, which nothing is trained on
+	"internal/strictmath",                 // only for cases that are exact
+	"model/feature",                       // fitted classifiers are reproducible on one architecture only
+	"metrics|run|study/audit|study/trial", // scores and plots, which nothing is trained on
 }, "|") + `)/` +
 	`|^predict/(classes|embed|entities|head|vectors)\.go$` + // predictions
 	`|^eval/(task_\w+|headline|numbers|tokens)\.go$`) // their scores

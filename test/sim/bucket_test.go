@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"carillon/checkpoint"
-	"carillon/internal/testing/nettest"
 	"carillon/job"
 	"carillon/objstore"
+	"carillon/train/nettest"
 )
 
 // bucket is an in-memory object store with injectable faults.

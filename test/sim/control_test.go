@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"carillon/cluster/pki"
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/nettest"
+	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/train"
+	"carillon/train/nettest"
 	"carillon/train/roster"
 )
 

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"carillon/cluster/api"
+	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
-	"carillon/internal/cluster/leader"
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/nettest"
+	"carillon/cluster/wire"
 	"carillon/job"
+	"carillon/train/nettest"
 	"carillon/train/roster"
 )
 

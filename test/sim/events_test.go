@@ -6,9 +6,9 @@ import (
 
 	"carillon/allreduce"
 	"carillon/cluster/ledger"
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/nettest"
+	"carillon/cluster/wire"
 	"carillon/job"
+	"carillon/train/nettest"
 )
 
 // moment is a phase of a job in which an event can happen.

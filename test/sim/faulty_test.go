@@ -14,10 +14,10 @@ import (
 	"carillon/checkpoint"
 	"carillon/cluster/api"
 	"carillon/engine"
-	"carillon/internal/testing/nettest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/objstore"
+	"carillon/train/nettest"
 )
 
 // This file has scenarios with machines that are alive, but hang, fail or compute wrongly.

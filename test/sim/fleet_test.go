@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 // This file has scenarios with unequal machines, and with too few machines.

@@ -8,8 +8,8 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/cluster/api"
+	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
-	"carillon/internal/cluster/leader"
 	"carillon/job"
 	"carillon/objstore"
 )

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 // withSteps returns a job of 8 billion parameters whose steps take stepTime on three machines.

@@ -14,7 +14,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/cluster/api"
 	"carillon/cluster/ledger"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/internal/errcode"
 	"carillon/job"
 	"carillon/objstore"

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
 )
 

@@ -11,13 +11,13 @@ import (
 	"carillon/allreduce"
 	"carillon/cluster/agent"
 	"carillon/cluster/node"
-	"carillon/internal/cluster/schedule"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/schedule"
+	"carillon/cluster/wire"
 	"carillon/internal/diskspace"
 	"carillon/internal/errcode"
-	"carillon/internal/testing/nettest"
 	"carillon/job"
 	"carillon/objstore"
+	"carillon/train/nettest"
 )
 
 // machine runs a real Supervisor, with one node.

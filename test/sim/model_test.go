@@ -9,7 +9,7 @@ import (
 
 	"carillon/cluster/node"
 	"carillon/engine"
-	"carillon/internal/testing/enginetest"
+	"carillon/engine/enginetest"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/objstore"

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 // onA10G returns a job of 8 billion parameters whose steps take 23 s on eight machines with one A10G each.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"carillon/checkpoint"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"

@@ -9,8 +9,8 @@ import (
 
 	"carillon/allreduce"
 	"carillon/cluster/ledger"
-	"carillon/internal/testing/nettest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
+	"carillon/train/nettest"
 	"carillon/train/roster"
 )
 

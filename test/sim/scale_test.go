@@ -11,7 +11,7 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/cluster/node"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/objstore"
 	"carillon/train/roster"

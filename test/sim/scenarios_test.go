@@ -10,9 +10,9 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/cluster/api"
+	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
-	"carillon/internal/cluster/leader"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"carillon/cluster/ledger"
-	"carillon/internal/cluster/schedule"
+	"carillon/cluster/schedule"
 	"carillon/job"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"carillon/checkpoint"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/job"
 )
 

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"carillon/cluster/api"
+	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
-	"carillon/internal/cluster/leader"
-	"carillon/internal/testing/nettest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/train/nettest"
 )
 
 // team is the setup of a cluster that several people share.

@@ -9,10 +9,10 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/cluster/api"
+	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/cluster/node"
-	"carillon/internal/cluster/leader"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/job"
 )
 

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"carillon/cluster/ledger"
-	"carillon/internal/testing/nettest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/train"
+	"carillon/train/nettest"
 )
 
 // setup holds the properties of a simulated cluster. None of them may change a job's result.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"carillon"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
 )
 

@@ -10,7 +10,7 @@ import (
 	"carillon/cluster/agent"
 	"carillon/cluster/api"
 	"carillon/internal/diskcache"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 // With a cache size of 0, a machine removes old files before a job, and the job's own files after it. While the

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/infertest"
-	"carillon/internal/testing/testtool"
+	"carillon/backend/backendtest"
+	"carillon/export/infertest"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/recipe"
 )

@@ -11,7 +11,7 @@ import (
 	"carillon"
 
 	"carillon/cluster/api"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/objstore/dir"
 )

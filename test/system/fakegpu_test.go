@@ -8,11 +8,11 @@ import (
 	"strconv"
 	"testing"
 
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/testtool"
-	"carillon/internal/testing/tokenizertest"
+	"carillon/backend"
+	"carillon/backend/backendtest"
+	"carillon/internal/testtool"
+	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
-	"carillon/model/backend"
 	"carillon/run"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/run/report"
 )
 
@@ -18,9 +18,14 @@ const (
 )
 
 // A model that Carillon trains has the same loss in the Python libraries, and the other way around. The test covers
-// 19 pairs of model and method, and their merged models.
+// 19 pairs of model and method, and their merged models. With -short, the libraries only load one result of each of six methods.
 func TestCirclesWithPython(t *testing.T) {
-	runPython(t, "circles.py", "../../model/testdata")
+	args := []string{"../../model/testdata"}
+	if testing.Short() {
+		args = append(args, "--short")
+	}
+
+	runPython(t, "circles.py", args...)
 }
 
 // With dslim/bert-base-NER, Carillon finds the same entities as the pipeline of transformers. The scores for entities

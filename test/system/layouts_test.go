@@ -15,15 +15,15 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"carillon"
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/infertest"
-	"carillon/internal/testing/testtool"
-	"carillon/internal/testing/tokenizertest"
+	"carillon/backend"
+	"carillon/backend/backendtest"
+	"carillon/export"
+	"carillon/export/infertest"
+	"carillon/internal/testtool"
+	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
-	"carillon/model/backend"
-	"carillon/model/export"
 )
 
 const layoutsDir = "testdata/layouts/"

@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"carillon/backend"
 	"carillon/cluster/api"
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/testtool"
-	"carillon/model/backend"
+	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 )
 
 // A machine leaves a job that often evaluates and saves. With -leaves, it leaves at

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/cluster/api"
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
-	"carillon/model/backend"
 	"carillon/run"
 )
 

@@ -12,9 +12,9 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/infertest"
-	"carillon/internal/testing/testtool"
+	"carillon/backend/backendtest"
+	"carillon/export/infertest"
+	"carillon/internal/testtool"
 	"carillon/model"
 )
 

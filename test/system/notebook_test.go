@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 // The example notebook runs with the program that pip installs from a wheel. Its last cell checks the model's probabilities.

@@ -9,7 +9,7 @@ import (
 	"carillon"
 	"carillon/checkpoint/inputs"
 	"carillon/cluster/api"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/objstore/dir"
 )

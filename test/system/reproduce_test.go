@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testing/testtool"
-	"carillon/model/backend"
+	"carillon/backend"
+	"carillon/internal/testtool"
 	"carillon/study/reproduce"
 )
 

@@ -13,10 +13,10 @@ import (
 	"github.com/shirou/gopsutil/v4/process"
 
 	"carillon"
-	"carillon/internal/testing/testtool"
+	"carillon/backend"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/recipe"
-	"carillon/model/backend"
 	"carillon/run"
 	"carillon/train"
 )

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"carillon/checkpoint"
-	"carillon/internal/testing/s3test"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/objstore/open"
+	"carillon/objstore/s3/s3test"
 )
 
 // All processes are killed, and the machine is lost with its files. Another machine resumes

@@ -16,10 +16,10 @@ import (
 	"testing"
 
 	"carillon"
+	"carillon/backend"
 	"carillon/cluster/client"
 	"carillon/cluster/ledger"
-	"carillon/internal/testing/testtool"
-	"carillon/model/backend"
+	"carillon/internal/testtool"
 	"carillon/objstore/open"
 	"carillon/serve"
 	"carillon/serve/keys"

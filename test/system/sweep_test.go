@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"carillon"
+	"carillon/backend"
 	"carillon/cluster/api"
-	"carillon/internal/testing/testtool"
-	"carillon/model/backend"
+	"carillon/internal/testtool"
 	"carillon/study/compare"
 	"carillon/study/sweep"
 )

@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"carillon"
+	"carillon/backend"
 	"carillon/internal/mlflow"
-	"carillon/internal/testing/mlflowtest"
-	"carillon/internal/testing/testtool"
-	"carillon/model/backend"
+	"carillon/internal/mlflow/mlflowtest"
+	"carillon/internal/testtool"
 	"carillon/run"
 	"carillon/study/reproduce"
 	"carillon/study/sweep"

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testing/testtool"
-	"carillon/launch/estimate"
+	"carillon/internal/testtool"
+	"carillon/plan/estimate"
 )
 
 // A dry run predicts the bytes_sent of a real run, with its frames and acknowledgements.

@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/model/gguf"
-	"carillon/internal/testing/testtool"
-	"carillon/model/export"
+	"carillon/export"
+	"carillon/export/gguf"
+	"carillon/internal/testtool"
 	"carillon/run"
 	"carillon/study/verify"
 )

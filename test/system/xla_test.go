@@ -8,10 +8,10 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/cluster/api"
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/testtool"
-	"carillon/model/backend"
+	"carillon/internal/testtool"
 )
 
 // On XLA, one node with gradient checkpointing gives the same bits as four nodes on one machine, one of which is

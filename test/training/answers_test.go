@@ -12,7 +12,7 @@ import (
 
 	"carillon"
 	"carillon/eval"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/objectives/grader"

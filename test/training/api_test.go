@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 // The program of docs/reference/api.md is built in a module of its own, as the page says, and trains a small model.

@@ -10,13 +10,13 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testing/hubtest"
-	"carillon/internal/testing/testtool"
+	"carillon/export"
+	"carillon/internal/hub/hubtest"
+	"carillon/internal/testtool"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
-	"carillon/launch/plan"
 	"carillon/metrics"
-	"carillon/model/export"
+	"carillon/plan"
 	"carillon/run"
 )
 

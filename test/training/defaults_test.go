@@ -11,11 +11,11 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
-	"carillon/launch/plan"
+	"carillon/plan"
 )
 
 // defaultsFile has the settings of jobs whose recipes leave nearly everything to the defaults. The jobs in pinsFile set

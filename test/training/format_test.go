@@ -8,12 +8,12 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/infertest"
+	"carillon/backend/backendtest"
+	"carillon/export/infertest"
 	"carillon/job/recipe"
-	"carillon/launch/plan"
 	"carillon/metrics"
 	"carillon/model"
+	"carillon/plan"
 	"carillon/predict"
 )
 

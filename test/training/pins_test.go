@@ -12,12 +12,12 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/testtool"
+	"carillon/backend"
+	"carillon/backend/backendtest"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
-	"carillon/model/backend"
 )
 
 var update = flag.Bool("update", false, "rewrite "+pinsFile+" with the hashes that the program computes now")

@@ -11,12 +11,12 @@ import (
 
 	"carillon"
 	"carillon/eval"
+	"carillon/export"
 	"carillon/internal/hub"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
-	"carillon/model/export"
 	"carillon/predict"
 	"carillon/run/report"
 )

@@ -11,14 +11,14 @@ import (
 
 	"carillon"
 	"carillon/eval"
+	"carillon/export"
 	"carillon/internal/hub"
-	"carillon/internal/model/sentence"
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model"
-	"carillon/model/export"
+	"carillon/model/sentence"
 	"carillon/predict"
 )
 

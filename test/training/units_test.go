@@ -7,10 +7,10 @@ import (
 	"testing"
 
 	"carillon"
-	"carillon/internal/testing/testtool"
+	"carillon/export"
+	"carillon/internal/testtool"
 	"carillon/job/tasks"
 	"carillon/metrics"
-	"carillon/model/export"
 )
 
 // encoder is the config.json of a model whose head has a bias.

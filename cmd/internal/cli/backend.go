@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"carillon/internal/xlaplugin"
-	"carillon/model/backend"
+	"carillon/backend"
+	"carillon/backend/xlaplugin"
 )
 
 func backendCommand() *cobra.Command {

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon/cluster/pki"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 )
 
 func caCommand() *cobra.Command {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"carillon/internal/cluster/bundle"
+	"carillon/cluster/bundle"
 )
 
 func clusterCommand() *cobra.Command {

@@ -14,9 +14,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
+	"carillon/cluster/bundle"
 	"carillon/cluster/client"
 	"carillon/cluster/pki"
-	"carillon/internal/cluster/bundle"
 	"carillon/job"
 	"carillon/run"
 )

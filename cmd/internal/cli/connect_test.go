@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testing/pkitest"
+	"carillon/cluster/pki/pkitest"
 )
 
 // A command checks the expiry of its own certificate, because the coordinators would only answer "bad certificate".

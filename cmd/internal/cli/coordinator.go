@@ -12,7 +12,7 @@ import (
 
 	"carillon/cluster/coordinator"
 	"carillon/cluster/pki"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/objstore"
 	"carillon/objstore/open"
 )

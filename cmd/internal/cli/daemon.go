@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"carillon/internal/cluster/spot"
+	"carillon/cluster/spot"
 	"carillon/internal/diskcache"
 	"carillon/internal/subprocess"
 )

@@ -4,8 +4,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
+	"carillon/backend"
 	"carillon/cluster/node"
-	"carillon/model/backend"
 )
 
 // envFlags are the flags that configure a carillon.Env, such as --backend and --offline.

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
-	"carillon/launch/steptime"
+	"carillon/plan/steptime"
 	"carillon/run"
 )
 

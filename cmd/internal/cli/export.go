@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
-	"carillon/model/export"
+	"carillon/export"
 )
 
 // exportFlags are the flags of `carillon export`.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"carillon/internal/model/inspect"
+	"carillon/export/inspect"
 	"carillon/run"
 	"carillon/run/report"
 )

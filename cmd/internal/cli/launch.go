@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
-	"carillon/internal/cluster/ssh"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/ssh"
+	"carillon/cluster/wire"
 	"carillon/internal/subprocess"
 )
 

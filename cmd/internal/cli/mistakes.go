@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"carillon"
-	"carillon/internal/data/records"
+	"carillon/data/records"
 	"carillon/job/recipe"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"carillon/cluster/client"
-	"carillon/internal/cluster/ssh"
+	"carillon/cluster/ssh"
 )
 
 // The words of other programs are refused, with what to type instead.

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
-	"carillon/internal/data/records"
+	"carillon/data/records"
 )
 
 // aboutModels is the last paragraph in the help of each command that takes a MODEL.

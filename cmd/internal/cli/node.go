@@ -11,8 +11,8 @@ import (
 
 	"carillon/cluster/agent"
 	"carillon/cluster/pki"
-	"carillon/internal/cluster/spot"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/spot"
+	"carillon/cluster/wire"
 	"carillon/internal/diskcache"
 	"carillon/run"
 )

@@ -15,10 +15,10 @@ import (
 	"al.essio.dev/pkg/shellescape"
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"carillon/backend"
+	"carillon/export/infertest"
 	"carillon/internal/hub"
-	"carillon/internal/testing/infertest"
-	"carillon/internal/testing/testtool"
-	"carillon/model/backend"
+	"carillon/internal/testtool"
 )
 
 var realModels = flag.Bool("real", false, "run newcomer.txt and pages.txt with the real models and all steps")

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
-	"carillon/internal/data/records"
+	"carillon/data/records"
 )
 
 // predictFlags are the flags of `carillon predict`.

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/infertest"
-	"carillon/internal/testing/tokenizertest"
+	"carillon/export/infertest"
+	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job/tasks"
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
-	"carillon/internal/model/inspect"
+	"carillon/export/inspect"
 )
 
 func pushCommand() *cobra.Command {

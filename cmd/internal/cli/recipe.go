@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
-	"carillon/internal/data/records"
+	"carillon/data/records"
 	"carillon/internal/hub"
 	"carillon/run"
 )

@@ -170,7 +170,7 @@ func variablesIn(source, prefix string) []string {
 
 // programSource returns the text of all Go files in the repository, except tests and their support.
 func programSource(t *testing.T) string {
-	skipped := []string{".git", "out", "runs", "test", "testdata", "testing"}
+	skipped := []string{".git", "out", "runs", "testdata", "testtool"}
 	repository := os.DirFS(root)
 
 	var source strings.Builder
@@ -178,7 +178,7 @@ func programSource(t *testing.T) string {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && slices.Contains(skipped, d.Name()):
+		case d.IsDir() && (slices.Contains(skipped, d.Name()) || strings.HasSuffix(d.Name(), "test")):
 			return fs.SkipDir
 		case !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go"):
 			return nil

@@ -18,10 +18,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"carillon"
+	"carillon/export"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
-	"carillon/model/export"
 	"carillon/run"
 	"carillon/run/report"
 )

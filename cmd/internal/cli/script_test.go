@@ -20,15 +20,15 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"carillon/backend"
 	"carillon/checkpoint"
-	"carillon/internal/testing/hubtest"
-	"carillon/internal/testing/infertest"
-	"carillon/internal/testing/testtool"
+	"carillon/export"
+	"carillon/export/infertest"
+	"carillon/internal/hub/hubtest"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/model"
-	"carillon/model/backend"
-	"carillon/model/export"
 	"carillon/objstore/dir"
 	"carillon/run"
 )

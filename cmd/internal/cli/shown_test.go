@@ -111,7 +111,7 @@ func known(cmd *cobra.Command, flag string) bool {
 func TestDocumentedCommandsExist(t *testing.T) {
 	const top = "../../.."
 	found := 0
-	for _, where := range []string{"README.md", "docs", "deploy", "internal/cluster/bundle/templates"} {
+	for _, where := range []string{"README.md", "docs", "deploy", "cluster/bundle/templates"} {
 		err := filepath.WalkDir(filepath.Join(top, where), func(path string, d fs.DirEntry, err error) error {
 			if err != nil {
 				return err

@@ -16,10 +16,10 @@ import (
 	"github.com/shirou/gopsutil/v4/process"
 
 	"carillon"
+	"carillon/backend/backendtest"
 	"carillon/checkpoint"
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/infertest"
-	"carillon/internal/testing/testtool"
+	"carillon/export/infertest"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/objstore/dir"
 	"carillon/train"

@@ -8,10 +8,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
-	"carillon/internal/cluster/spot"
+	"carillon/cluster/spot"
 	"carillon/internal/subprocess"
 	"carillon/job"
-	"carillon/launch/estimate"
+	"carillon/plan/estimate"
 	"carillon/run"
 	"carillon/study/sweep"
 	"carillon/study/trial"

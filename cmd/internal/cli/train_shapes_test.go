@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/infertest"
-	"carillon/internal/testing/testtool"
-	"carillon/model/backend"
+	"carillon/backend"
+	"carillon/export/infertest"
+	"carillon/internal/testtool"
 	"carillon/run"
 )
 

@@ -6,10 +6,10 @@ import (
 	"runtime"
 	"runtime/debug"
 
+	"carillon/backend"
 	"carillon/checkpoint"
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 	"carillon/internal/version"
-	"carillon/model/backend"
 	steps "carillon/train" // train is a verb here
 )
 

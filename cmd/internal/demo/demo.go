@@ -15,9 +15,9 @@ import (
 	"al.essio.dev/pkg/shellescape"
 
 	"carillon"
+	"carillon/backend"
 	"carillon/job"
 	"carillon/metrics"
-	"carillon/model/backend"
 	"carillon/run/report"
 )
 

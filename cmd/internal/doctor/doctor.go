@@ -20,10 +20,10 @@ import (
 	"github.com/shirou/gopsutil/v4/host"
 
 	"carillon"
+	"carillon/backend"
+	"carillon/backend/nvidia"
 	"carillon/internal/hostmemory"
-	"carillon/internal/model/nvidia"
 	"carillon/job"
-	"carillon/model/backend"
 )
 
 // Line is a line of the report: a fact, or the result of a check.

@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"carillon"
+	"carillon/backend"
+	"carillon/backend/backendtest"
 	"carillon/cmd/internal/doctor"
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/testtool"
-	"carillon/model/backend"
+	"carillon/internal/testtool"
 	"carillon/run"
 )
 

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"carillon"
+	"carillon/backend"
 	"carillon/internal/durable"
-	"carillon/model/backend"
 	"carillon/run"
 )
 

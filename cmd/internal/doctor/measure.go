@@ -12,8 +12,8 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"carillon"
-	"carillon/launch/estimate"
-	"carillon/model/backend"
+	"carillon/backend"
+	"carillon/plan/estimate"
 )
 
 // measure opens the first device in this process, and benchmarks it. The nodes of the test job must have exited.

@@ -6,9 +6,9 @@ import (
 	"os"
 
 	"carillon"
+	"carillon/backend"
 	"carillon/cluster/node"
 	"carillon/internal/durable"
-	"carillon/model/backend"
 )
 
 // withGraphs is the flag that turns CUDA graphs on, for the kinds of kernel that XLA captures by default.

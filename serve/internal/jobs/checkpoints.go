@@ -12,10 +12,10 @@ import (
 
 	"carillon"
 	"carillon/checkpoint"
+	"carillon/export"
 	"carillon/internal/diskspace"
 	"carillon/internal/durable"
 	"carillon/job"
-	"carillon/model/export"
 	"carillon/objstore"
 	"carillon/objstore/open"
 	"carillon/run"

@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"carillon"
-	"carillon/internal/model/gguf"
+	"carillon/export"
+	"carillon/export/gguf"
 	"carillon/job"
 	"carillon/job/tasks"
-	"carillon/model/export"
 	"carillon/run"
 	"carillon/run/report"
 	"carillon/serve/internal/httperr"

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"carillon"
+	"carillon/export/inspect"
 	"carillon/internal/hub"
-	"carillon/internal/model/inspect"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"

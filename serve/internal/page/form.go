@@ -13,7 +13,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"carillon"
-	"carillon/internal/data/guess"
+	"carillon/data/guess"
 	"carillon/serve/internal/httperr"
 	"carillon/serve/internal/jobs"
 )

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"carillon/backend"
 	"carillon/cluster/api"
 	"carillon/job"
-	"carillon/model/backend"
 	"carillon/run/report"
 )
 

@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"carillon"
-	"carillon/internal/data/schema"
+	"carillon/data/schema"
 	"carillon/predict"
 )
 

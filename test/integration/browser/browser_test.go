@@ -19,8 +19,8 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"carillon/internal/testing/testtool"
-	"carillon/model/export"
+	"carillon/export"
+	"carillon/internal/testtool"
 )
 
 var screenshots = flag.String("screenshots", "", "`directory` for pictures of the pages")

@@ -11,11 +11,11 @@ import (
 	"slices"
 	"testing"
 
+	"carillon/backend/backendtest"
 	"carillon/cluster/api"
 	"carillon/cluster/client"
-	"carillon/internal/testing/backendtest"
-	"carillon/internal/testing/infertest"
-	"carillon/internal/testing/testtool"
+	"carillon/export/infertest"
+	"carillon/internal/testtool"
 )
 
 func must[T any](x T, err error) T {

@@ -16,9 +16,9 @@ import (
 	"github.com/zclconf/go-cty/cty/function"
 	"github.com/zclconf/go-cty/cty/function/stdlib"
 
-	"carillon/internal/cluster/wire"
-	"carillon/internal/testing/testtool"
-	"carillon/internal/xlaplugin"
+	"carillon/backend/xlaplugin"
+	"carillon/cluster/wire"
+	"carillon/internal/testtool"
 )
 
 // This file checks what makes a cluster work at the first try, and keeps its bill small.

@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 )
 
 // stubs stand in for programs of a cloud machine. The secret of a coordinator is an archive

@@ -15,7 +15,7 @@ import (
 	"github.com/zclconf/go-cty/cty/function"
 	"github.com/zclconf/go-cty/cty/function/stdlib"
 
-	"carillon/internal/cluster/wire"
+	"carillon/cluster/wire"
 )
 
 // policy checks the security rules of a module.

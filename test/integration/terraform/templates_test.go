@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/testtool"
+	"carillon/internal/testtool"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"

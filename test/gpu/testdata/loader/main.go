@@ -25,7 +25,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"carillon/internal/model/nvidia"
+	"carillon/backend/nvidia"
 )
 
 func main() {

@@ -1,0 +1,187 @@
+//go:build cgo && linux && (amd64 || arm64)
+
+package backend
+
+import (
+	"slices"
+
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/compute/shapes"
+	"github.com/gomlx/go-xla/compute/xla"
+	"github.com/gomlx/go-xla/stablehlo"
+	xlashapes "github.com/gomlx/go-xla/types/shapes"
+	"github.com/gomlx/gomlx/core/graph"
+
+	"carillon/backend/kernels"
+)
+
+// ordered wraps XLA's CPU backend. It hands float32 matmuls and sums to package kernels, which adds in a defined
+// order, so that the rounding does not depend on the processor or the number of threads.
+type ordered struct{ *xla.Backend }
+
+func (o ordered) Builder(name string) compute.Builder {
+	return orderedBuilder{Builder: o.Backend.Builder(name)}
+}
+
+// UseExpansionKernel speeds up the dequantization of a weight. y must be the node that computes the weight from its
+// quantized form: the codes, the scales of their blocks, and the table of levels that the codes stand for. y is
+// changed to call kernels.Expansion, which gives the same values. XLA's own loop is slow: it takes half as long as
+// the matmuls of a short text.
+func (ordered) UseExpansionKernel(y, codes, scales, levels *graph.Node) error {
+	return replace(valueOf(y), kernels.Expansion(y.Shape().Dim(0)), valueOf(codes), valueOf(scales), valueOf(levels))
+}
+
+type orderedBuilder struct{ compute.Builder }
+
+func (b orderedBuilder) Main() compute.Function { return orderedFunction{Function: b.Builder.Main()} }
+
+type orderedFunction struct{ compute.Function }
+
+// DotGeneral implements compute.Function. It lets XLA build the matmul, which checks the operands and finds the
+// result's shape. For float32 it then substitutes the matmul of package kernels.
+func (f orderedFunction) DotGeneral(
+	lhs compute.Value, lhsSummed, lhsBatch []int, rhs compute.Value, rhsSummed, rhsBatch []int, config compute.DotGeneralConfig,
+) (compute.Value, error) {
+	result, err := f.Function.DotGeneral(lhs, lhsSummed, lhsBatch, rhs, rhsSummed, rhsBatch, config)
+	if err != nil {
+		return nil, err
+	}
+	if !f.areFloat32(lhs, rhs, result) {
+		return result, nil
+	}
+
+	a, err := f.arrange(lhs, lhsBatch, lhsSummed)
+	if err != nil {
+		return nil, err
+	}
+	b, err := f.arrange(rhs, rhsBatch, rhsSummed)
+	if err != nil {
+		return nil, err
+	}
+
+	matmul := kernels.MatMul(a.batch, a.free, b.free, a.summed, a.summedFirst, !b.summedFirst)
+	err = replace(result, matmul, a.value, b.value)
+	return result, err
+}
+
+// ReduceSum implements compute.Function. Without axes, it sums over all of them.
+func (f orderedFunction) ReduceSum(x compute.Value, axes ...int) (compute.Value, error) {
+	result, err := f.Function.ReduceSum(x, axes...)
+	if err != nil {
+		return nil, err
+	}
+	if !f.areFloat32(x) {
+		return result, nil
+	}
+
+	axes = slices.Sorted(slices.Values(axes))
+	if len(axes) == 0 {
+		axes = sequence(f.shape(x).Rank())
+	}
+	if len(axes) == 0 {
+		return x, nil // x is a scalar.
+	}
+
+	a, err := f.arrange(x, sequence(axes[0]), axes)
+	if err != nil {
+		return nil, err
+	}
+	if !a.summedFirst {
+		// The kernel expects [batch, summed, free], so view [batch, free, summed] as [batch*free, summed, 1].
+		a.batch *= a.free
+		a.free = 1
+	}
+
+	err = replace(result, kernels.Sum(a.batch, a.summed, a.free), a.value)
+	return result, err
+}
+
+// shape returns the shape of x. It ignores errors, because an earlier operation has validated x.
+func (f orderedFunction) shape(x compute.Value) shapes.Shape {
+	shape, _ := f.Shape(x)
+	return shape
+}
+
+// areFloat32 reports whether all values are float32, and not empty.
+func (f orderedFunction) areFloat32(values ...compute.Value) bool {
+	for _, x := range values {
+		if shape := f.shape(x); shape.DType != dtypes.Float32 || shape.IsZeroSize() {
+			return false
+		}
+	}
+	return true
+}
+
+// An operand is a tensor whose axes are merged into three: the batch axes, the axes that are summed over, and the
+// remaining free axes. Its layout is [batch, summed, free] if summedFirst is set, and otherwise [batch, free, summed].
+type operand struct {
+	value               compute.Value
+	batch, free, summed int
+	summedFirst         bool
+}
+
+// arrange merges the axes of x into [batch, summed, free] or [batch, free, summed]. It transposes x only if its axes are in
+// neither order.
+func (f orderedFunction) arrange(x compute.Value, batch, summed []int) (a operand, err error) {
+	shape := f.shape(x)
+	size := func(axes []int) int {
+		n := 1
+		for _, axis := range axes {
+			n *= shape.Dim(axis)
+		}
+		return n
+	}
+
+	free := slices.DeleteFunc(sequence(shape.Rank()), func(axis int) bool {
+		return slices.Contains(batch, axis) || slices.Contains(summed, axis)
+	})
+	a = operand{
+		value:       x,
+		batch:       size(batch),
+		free:        size(free),
+		summed:      size(summed),
+		summedFirst: slices.IsSorted(slices.Concat(batch, summed, free)),
+	}
+
+	summedLast := slices.Concat(batch, free, summed)
+	if a.summedFirst || slices.IsSorted(summedLast) {
+		return a, nil
+	}
+
+	a.value, err = f.Transpose(x, summedLast...)
+	return a, err
+}
+
+// typedFFI is the api_version of custom calls that use XLA's foreign function interface.
+const typedFFI = 4
+
+// replace modifies a newly created node, so that a custom call to a kernel computes its value. XLA then removes the
+// node's original operation as dead code.
+func replace(node compute.Value, call kernels.Call, operands ...compute.Value) error {
+	hloOf := func(node compute.Value) **stablehlo.Value { return field[*stablehlo.Value](node, "value") }
+	var inputs []*stablehlo.Value
+	for _, x := range operands {
+		inputs = append(inputs, *hloOf(x))
+	}
+
+	rowMajor := make([][]int, len(inputs)) // A nil layout means row-major.
+	outputs, err := stablehlo.CustomCallV2(call.Target, "", inputs, rowMajor, []xlashapes.Shape{(*hloOf(node)).Shape()}, rowMajor[:1])
+	if err != nil {
+		return err
+	}
+
+	attributes := (*field[*stablehlo.Statement](outputs[0], "stmt")).Attributes
+	attributes["api_version"] = int32(typedFFI)
+	attributes["backend_config"] = sizes(call.Sizes)
+	*hloOf(node) = outputs[0]
+	return nil
+}
+
+// sizes is the StableHLO attribute that passes the operands' dimensions to a kernel.
+type sizes []int
+
+// ToStableHLO returns the attribute's text.
+func (s sizes) ToStableHLO() string {
+	return "{sizes = array<i64: " + joinInts(s, ", ") + ">}"
+}

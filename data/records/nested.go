@@ -1,0 +1,142 @@
+package records
+
+import (
+	"fmt"
+	"slices"
+
+	"carillon/data/ordered"
+)
+
+// nestings lists the known layouts in which one JSON object holds several examples. Only these layouts are flattened,
+// because any other list may belong to a single example, as the messages of a conversation do.
+var nestings = []struct {
+	path     []string // the keys of the lists that lead to an example
+	required string   // a JSON key that every example contains
+}{
+	{path: []string{"paragraphs", "qas"}, required: "question"}, // SQuAD's articles
+	{path: []string{"qas"}, required: "question"},               // SQuAD's paragraphs
+	{path: []string{"instances"}, required: "output"},           // Self-Instruct
+}
+
+// unnester flattens the records that match one of the nestings, so that each example becomes a record.
+type unnester struct {
+	rowReader
+	waiting []Record
+}
+
+func (u *unnester) next() (Record, error) {
+	if len(u.waiting) == 0 {
+		r, err := u.rowReader.next()
+		if err != nil {
+			return r, err
+		}
+
+		u.waiting = unnest(r)
+		if u.waiting == nil {
+			return withAnswerColumn(r), nil
+		}
+	}
+
+	r := u.waiting[0]
+	u.waiting = u.waiting[1:]
+	return r, nil
+}
+
+// unnest returns one record for each example nested in r, or nil if r matches none of the known layouts.
+func unnest(r Record) (all []Record) {
+	for _, n := range nestings {
+		if r.Fields[n.path[0]] == nil {
+			continue
+		}
+
+		examples, ok := leaves(r.object(), n.path)
+		if !ok || len(examples) == 0 || examples[0].Map()[n.required] == nil {
+			continue
+		}
+
+		list := n.path[len(n.path)-1]
+		r.File.note("each item of %q is a record, with the fields of the objects around it", list)
+		for i, example := range examples {
+			from := fmt.Sprintf("%s, item %d of %q", r.From, i+1, list)
+			item := recordOf(withFirstAnswer(r.File, example), from)
+			item.File = r.File
+			all = append(all, item)
+		}
+		return all
+	}
+	return nil
+}
+
+// leaves flattens the nested lists along a path of JSON keys. Each result inherits the fields of the objects around
+// it: with the path ["qas"], {context, qas: [{question}]} becomes [{context, question}]. ok is false if a key of the
+// path does not hold a list of objects.
+func leaves(object ordered.Object, path []string) (all []ordered.Object, ok bool) {
+	if len(path) == 0 {
+		return []ordered.Object{object}, true
+	}
+
+	items, isList := object.Map()[path[0]].([]any)
+	if !isList {
+		return nil, false
+	}
+	around := slices.DeleteFunc(slices.Clone(object), func(p ordered.Field) bool { return p.Key == path[0] })
+
+	for _, item := range items {
+		inner, isObject := item.(ordered.Object)
+		if !isObject {
+			return nil, false
+		}
+
+		below, ok := leaves(slices.Concat(around, inner), path[1:])
+		if !ok {
+			return nil, false
+		}
+		all = append(all, below...)
+	}
+
+	return all, true
+}
+
+const firstAnswerNote = `the column "answer" has the text of the first of the "answers"`
+
+// withAnswerColumn adds the field "answer", with the text of the first answer, to a SQuAD record in Hugging Face's
+// layout: answers: {text: [...], answer_start: [...]}. The field "answers" stays, because a template may use it.
+func withAnswerColumn(r Record) Record {
+	answers, _ := r.Fields["answers"].(ordered.Object)
+	if _, taken := r.Fields["answer"]; taken || answers == nil {
+		return r
+	}
+
+	if texts, isList := answers.Map()["text"].([]any); isList {
+		r.File.note(firstAnswerNote)
+		r.Columns = append(slices.Clip(r.Names()), "answer")
+		r.Fields["answer"] = nil
+		if len(texts) > 0 {
+			r.Fields["answer"] = texts[0]
+		}
+	}
+	return r
+}
+
+// withFirstAnswer replaces SQuAD's list of acceptable "answers" with the field "answer", which holds the text of the
+// first one, or null if the list is empty.
+func withFirstAnswer(f *File, example ordered.Object) ordered.Object {
+	for i, pair := range example {
+		answers, isList := pair.Value.([]any)
+		if pair.Key != "answers" || !isList {
+			continue
+		}
+
+		var answer any
+		if len(answers) > 0 {
+			answer = answers[0]
+		}
+		if span, isObject := answer.(ordered.Object); isObject {
+			answer = span.Map()["text"]
+		}
+
+		f.note(firstAnswerNote)
+		example[i] = ordered.Field{Key: "answer", Value: answer}
+	}
+	return example
+}

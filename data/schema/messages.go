@@ -1,0 +1,250 @@
+package schema
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"carillon/data/chat"
+	"carillon/data/ordered"
+	"carillon/data/records"
+	"carillon/job"
+)
+
+// conversation parses the messages and the tools of a record.
+func (p *rowParser) conversation(x *Example) {
+	value := p.value(keyMessages)
+	turns, ok := records.ListOf(value)
+	if !ok {
+		p.fail("field %q is %s, expected %s", p.fields[keyMessages], records.Describe(value), p.expected(keyMessages))
+	}
+
+	x.Messages = p.addSystem(p.messages(keyMessages, turns))
+	p.finishConversation(x)
+}
+
+// promptAndCompletion parses two texts, or two lists of messages as in TRL. The messages of the prompt are never
+// trained on.
+func (p *rowParser) promptAndCompletion(x *Example) {
+	prompt, promptIsList := p.value(keyPrompt).([]any)
+	completion, completionIsList := p.value(keyCompletion).([]any)
+	if !promptIsList && !completionIsList {
+		x.Prompt = p.textOrEmpty(keyPrompt)
+		x.Completion = p.text(keyCompletion)
+		x.Completion = p.afterTemplate(x.Prompt, x.Completion)
+		return
+	}
+
+	for _, key := range []string{keyPrompt, keyCompletion} {
+		if _, ok := p.value(key).([]any); !ok {
+			p.fail("field %q is %s, but the other one is a list: expected two strings or two lists of messages",
+				p.fields[key], records.Describe(p.value(key)))
+		}
+	}
+
+	x.Type = TypeMessages
+	x.Messages = p.messages(keyPrompt, prompt)
+	for i := range x.Messages {
+		x.Messages[i].Loss = chat.LossInput
+	}
+	x.Messages = append(x.Messages, p.messages(keyCompletion, completion)...)
+	p.finishConversation(x)
+}
+
+// finishConversation parses the tools, and checks that at least one non-empty message is trained on.
+func (p *rowParser) finishConversation(x *Example) {
+	x.Tools = p.tools()
+
+	isTrained := func(m chat.Message) bool { return m.HasLoss() && !m.IsEmpty() }
+	if p.err == nil && !slices.ContainsFunc(x.Messages, isTrained) {
+		p.fail("field %q: no assistant message to train on: add the answer that the model should learn",
+			cmp.Or(p.fields[keyMessages], p.fields[keyCompletion], p.fields[keyOutput]))
+	}
+}
+
+// messages parses a list of messages. key identifies the record's field that they come from, for error messages.
+//
+// Some formats store a tool call as a message of its own, after the assistant's text. Chat templates expect both
+// in one turn, so such a call is merged into the preceding assistant message.
+func (p *rowParser) messages(key string, turns []any) []chat.Message {
+	name := p.fields[key]
+	if len(turns) == 0 {
+		p.fail("field %q is empty: expected messages", name)
+	}
+
+	var messages []chat.Message
+	for i, turn := range turns {
+		m, err := p.message(turn)
+		if err != nil {
+			p.fail("field %q, message %d: %w", name, i+1, err)
+			break
+		}
+
+		last := len(messages) - 1
+		followsAnswer := last >= 0 && messages[last].Role == "assistant" && messages[last].Loss == m.Loss
+		if followsAnswer && p.hasCallRole(turn) && m.Content == "" {
+			messages[last] = messages[last].WithCalls(slices.Concat(messages[last].ToolCalls(), m.ToolCalls()))
+			continue
+		}
+
+		messages = append(messages, m)
+	}
+	return messages
+}
+
+// addSystem inserts the record's system field as the first message.
+func (p *rowParser) addSystem(messages []chat.Message) []chat.Message {
+	system := p.optionalText(keySystem)
+	if system == "" {
+		return messages
+	}
+
+	if len(messages) > 0 && messages[0].Role == "system" {
+		p.fail("field %q: the first message is a system message too; expected one of the two", p.fields[keySystem])
+	}
+	return slices.Insert(messages, 0, chat.Message{Role: "system", Content: system})
+}
+
+// message parses one message.
+func (p *rowParser) message(turn any) (chat.Message, error) {
+	object, ok := turn.(ordered.Object)
+	if !ok {
+		return chat.Message{}, fmt.Errorf("%s, expected an object", records.Describe(turn))
+	}
+
+	fields := object.Map()
+	roleField := p.messageField(keyRole)
+	value, ok := records.LookUp(fields, roleField)
+	name, isString := value.(string)
+	role, known := job.Roles[name]
+	switch {
+	case !ok:
+		return chat.Message{}, fmt.Errorf("no field %q; the fields are %s", roleField, listFields(fields, roleField))
+	case !isString:
+		return chat.Message{}, fmt.Errorf("field %q is %s, expected a string", roleField, records.Describe(value))
+	case !known:
+		return chat.Message{}, fmt.Errorf("field %q is %s, expected one of %s", roleField, quoteValue(name), roleNames())
+	}
+
+	m := chat.Message{Role: role, Fields: p.otherFields(object)}
+	if err := p.convertCalls(&m); err != nil {
+		return m, err
+	}
+
+	var err error
+	if job.IsCallRole(name) && len(m.Calls()) == 0 {
+		m, err = p.withCallsOfContent(m, fields)
+	} else {
+		m.Content, err = p.content(fields, len(m.Calls()) > 0)
+	}
+	if err != nil {
+		return m, err
+	}
+
+	err = p.markLoss(&m, fields)
+	return m, err
+}
+
+// messageField returns the name of a message's field for keyRole or keyContent: by default, role and content.
+func (p *rowParser) messageField(key string) string {
+	return cmp.Or(p.fields[key], strings.TrimPrefix(key, "message_field_"))
+}
+
+// otherFields returns a message's non-empty extra fields, such as tool_calls, which are passed to the chat template.
+func (p *rowParser) otherFields(message ordered.Object) ordered.Object {
+	var others ordered.Object
+	for _, f := range message {
+		isRole := f.Key == p.messageField(keyRole) || f.Key == "role"
+		isContent := f.Key == p.messageField(keyContent) || f.Key == "content"
+		if !isRole && !isContent && !isEmpty(f.Value) && !p.marksLoss(f.Key) {
+			others = append(others, f)
+		}
+	}
+	return others
+}
+
+// isEmpty reports whether a value is null or empty.
+func isEmpty(value any) bool {
+	switch v := value.(type) {
+	case nil:
+		return true
+	case string:
+		return v == "" || v == "[]"
+	case []any:
+		return len(v) == 0
+	case ordered.Object:
+		return len(v) == 0
+	}
+	return false
+}
+
+// content returns a message's text: a string, null, or a list of text parts. A tool call may have no text.
+func (p *rowParser) content(fields map[string]any, isCall bool) (string, error) {
+	name := p.messageField(keyContent)
+	value, ok := records.LookUp(fields, name)
+
+	switch v := value.(type) {
+	case string:
+		return v, nil
+	case nil:
+		if !ok && !isCall {
+			return "", fmt.Errorf("no field %q; the fields are %s", name, listFields(fields, name))
+		}
+		return "", nil
+	case []any:
+		return joinParts(name, v)
+	}
+
+	return "", fmt.Errorf("field %q is %s, expected a string, null or a list of parts", name, records.Describe(value))
+}
+
+// joinParts joins the parts of a message's content, which must all be text.
+func joinParts(name string, parts []any) (string, error) {
+	var b strings.Builder
+	for i, p := range parts {
+		if text, ok := p.(string); ok {
+			b.WriteString(text)
+			continue
+		}
+
+		object, _ := p.(ordered.Object)
+		part := object.Map()
+		if part["type"] != "text" {
+			return "", fmt.Errorf("field %q, part %d is of type %s, expected text", name, i+1, quoteValue(part["type"]))
+		}
+
+		text, isString := part["text"].(string)
+		if !isString {
+			return "", fmt.Errorf(`field %q, part %d has no text; expected {"type": "text", "text": "…"}`, name, i+1)
+		}
+		b.WriteString(text)
+	}
+
+	return b.String(), nil
+}
+
+// roleNames lists the accepted role names, for error messages.
+func roleNames() string {
+	return strings.Join(slices.Sorted(maps.Keys(job.Roles)), ", ")
+}
+
+// ParseConversation parses a JSON object with messages and tools like a training example, but does not require an
+// assistant message.
+func ParseConversation(text []byte) (chat.Conversation, error) {
+	fields, err := records.ParseObject(text)
+	if err != nil {
+		return chat.Conversation{}, err
+	}
+
+	p := rowParser{
+		Schema: Schema{fields: map[string]string{keyMessages: "messages"}},
+		row:    records.Record{Fields: fields},
+	}
+
+	// A value that is not a list gives no turns, which p.messages reports as an error.
+	turns, _ := records.ListOf(fields["messages"])
+	c := chat.Conversation{Messages: p.messages(keyMessages, turns), Tools: p.tools()}
+	return c, p.err
+}

@@ -1,0 +1,72 @@
+package export
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"carillon/internal/tokenizer/tokenizertest"
+)
+
+// A model that learned to end its answers with <|im_end|> stops there in other programs, too.
+func TestStopTokens(t *testing.T) {
+	const end = "2002" // <|im_end|>
+	for _, tt := range []struct{ name, config, generation, want string }{
+		{"one in config.json", `{"eos_token_id":2000}`, "", `{"eos_token_id":[2000,` + end + `]}`},
+		{
+			"several in generation_config.json", `{"eos_token_id":2000}`, `{"eos_token_id":[2000,7],"top_k":5}`,
+			`{"eos_token_id":[2000,7,` + end + `],"top_k":5}`,
+		},
+		{"none", `{"eos_token_id":null}`, `{"top_k":5}`, `{"eos_token_id":[` + end + `],"top_k":5}`},
+		{"it is there already", `{"eos_token_id":2000}`, `{"eos_token_id":` + end + `}`, `{"eos_token_id":` + end + `}`},
+	} {
+		dir := t.TempDir()
+		if err := os.CopyFS(dir, os.DirFS("../internal/tokenizer/testdata/qwen2")); err != nil {
+			t.Fatal(err)
+		}
+
+		files := map[string]string{
+			"config.json": tt.config,
+			chatTemplateFile: "{% for m in messages %}<|im_start|>{{ m.role }}\n{{ m.content }}<|im_end|>\n" +
+				"{% endfor %}{% if add_generation_prompt %}<|im_start|>assistant\n{% endif %}",
+		}
+		if tt.generation != "" {
+			files[generationFile] = tt.generation
+		}
+		for name, text := range files {
+			if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		if err := writeStopTokens(dir); err != nil {
+			t.Fatal(err)
+		}
+
+		text, err := os.ReadFile(filepath.Join(dir, generationFile))
+		var got bytes.Buffer
+		if err != nil || json.Compact(&got, text) != nil || got.String() != tt.want {
+			t.Errorf("%s: %s, want %s (%v)", tt.name, text, tt.want, err)
+		}
+	}
+}
+
+// Llama 3.1 has no padding token, and several end-of-text tokens.
+func TestThePadTokenIsOneToken(t *testing.T) {
+	dir := t.TempDir()
+	if err := tokenizertest.Write(dir, "", 258, "<a>", "<b>"); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(dir, "tokenizer_config.json"), []byte(`{"eos_token": "<b>"}`), 0o644); err != nil {
+		t.Fatal(err)
+	}
+
+	config := map[string]json.RawMessage{"eos_token_id": json.RawMessage("[256, 257]")}
+	setPadToken(config, dir)
+
+	if got := string(config["pad_token_id"]); got != "257" {
+		t.Errorf("pad_token_id is %s, want the tokenizer's end of text, 257", got)
+	}
+}

@@ -1,0 +1,138 @@
+package export
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"carillon/data/chat"
+	"carillon/export/gguf"
+	"carillon/internal/durable"
+	"carillon/internal/tokenizer"
+	"carillon/job/tasks"
+	"carillon/model"
+)
+
+// Modelfile is the name of Ollama's description of a model.
+const Modelfile = "Modelfile"
+
+// GGUF adds a GGUF file for llama.cpp and a Modelfile for Ollama to the directory of a full model. weightType is one
+// of gguf.Types. It returns the path of the GGUF file, and notes for the user about the conversion.
+func GGUF(dir, weightType string) (path string, notes []string, err error) {
+	tok, err := model.OpenTokenizer(dir)
+	if err != nil {
+		return "", nil, err
+	}
+	input, err := metadataIn(dir)
+	if err != nil {
+		return "", nil, err
+	}
+	if input.Task.Output() == tasks.Vector || input.Embeddings > 0 {
+		return "", nil, fmt.Errorf("%s is an embedding model, whose pooling the file would lack; GGUF export supports text generation", dir)
+	}
+
+	// gguf.Write needs tokenizer.json, which a model with only a SentencePiece file lacks.
+	if _, err := os.Stat(filepath.Join(dir, tokenizer.FileName)); errors.Is(err, fs.ErrNotExist) {
+		if err := tok.Write(dir); err != nil {
+			return "", nil, err
+		}
+	}
+
+	path = filepath.Join(dir, "model-"+weightType+".gguf")
+	if notes, err = gguf.Write(dir, path, gguf.Options{Weights: weightType, Chat: input.IsChat()}); err != nil {
+		return "", nil, err
+	}
+
+	text, err := modelfileOf(filepath.Base(path), tok, input.System)
+	if err != nil {
+		return "", nil, err
+	}
+	err = durable.WriteFile(filepath.Join(dir, Modelfile), []byte(text), 0o644)
+	return path, notes, err
+}
+
+// modelfileOf returns the Modelfile (https://docs.ollama.com/modelfile) for a GGUF file: its default system message,
+// chat template and stop token.
+func modelfileOf(file string, tok *tokenizer.Tokenizer, systemMessage string) (string, error) {
+	text := "FROM ./" + file + "\n"
+	if systemMessage != "" && !strings.Contains(systemMessage, `"""`) { // A Modelfile cannot escape triple quotes.
+		text += fmt.Sprintf("SYSTEM \"\"\"%s\"\"\"\n", systemMessage)
+	}
+	if tok.ChatTemplate() == "" {
+		return text, nil
+	}
+
+	t, err := chat.Open("", tok)
+	if err != nil {
+		return "", err
+	}
+
+	template, err := ollamaTemplate(t, tok)
+	if err != nil {
+		return "", err
+	}
+	if template == "" {
+		return text, nil
+	}
+
+	text += fmt.Sprintf("TEMPLATE \"\"\"%s\"\"\"\n", template)
+	if endOfTurn, ok := t.EndOfTurn(); ok {
+		text += fmt.Sprintf("PARAMETER stop %q\n", tok.Token(endOfTurn))
+	}
+	return text, nil
+}
+
+// ollamaTemplate translates a Jinja chat template to Ollama's Go template. It renders a conversation of placeholders,
+// and extracts the markup between them. It returns "" for a template that alters the text of the messages.
+func ollamaTemplate(t *chat.Template, tok *tokenizer.Tokenizer) (string, error) {
+	const (
+		system   = "SYSTEMTEXT"
+		question = "QUESTIONTEXT"
+		answer   = "ANSWERTEXT"
+		next     = "NEXTTEXT"
+	)
+	render := func(messages ...chat.Message) (string, error) {
+		ids, err := t.Prompt(chat.Conversation{Messages: messages})
+		bos := tok.Decode(tok.AddSpecialTokens(nil, nil)) // Strip the start token, which llama.cpp adds itself.
+		return strings.TrimPrefix(tok.Decode(ids), bos), err
+	}
+
+	user := chat.Message{Role: "user", Content: question}
+	all, err := render(user, chat.Message{Role: "assistant", Content: answer}, chat.Message{Role: "user", Content: next})
+	if err != nil {
+		return "", err
+	}
+
+	opening, rest, _ := strings.Cut(all, question)
+	beforeAnswer, rest, _ := strings.Cut(rest, answer)
+	afterAnswer, userSuffix, ok := strings.Cut(rest, next)
+	if !ok {
+		return "", nil
+	}
+
+	// userSuffix is the markup after the last user message, including the generation prompt. Some templates write
+	// different markup after earlier user messages. The Go template must then test whether a message is the last.
+	if !strings.HasPrefix(beforeAnswer, userSuffix) {
+		userSuffix = "{{ if eq (len (slice $.Messages $i)) 1 }}" + userSuffix + "{{ else }}" + beforeAnswer + "{{ end }}"
+	}
+
+	// The markup before a user message depends on what precedes it: nothing, a system message or the assistant's
+	// reply. A template without support for system messages fails to render one, and that case is then left out.
+	userPrefix := "{{ if eq $i 0 }}" + opening
+	systemTurn := ""
+	if withSystem, err := render(chat.Message{Role: "system", Content: system}, user); err == nil {
+		beforeSystem, rest, _ := strings.Cut(withSystem, system)
+		afterSystem, _, _ := strings.Cut(rest, question)
+		systemTurn = `{{ if eq .Role "system" }}` + beforeSystem + "{{ .Content }}{{ end }}"
+		userPrefix += "{{ else if and $.System (eq $i 1) }}" + afterSystem
+	}
+	userPrefix += "{{ else }}" + afterAnswer + "{{ end }}"
+
+	template := "{{ range $i, $_ := .Messages }}" + systemTurn +
+		`{{ if eq .Role "user" }}` + userPrefix + "{{ .Content }}" + userSuffix +
+		`{{ else if eq .Role "assistant" }}{{ .Content }}{{ end }}{{ end }}`
+	return template, nil
+}

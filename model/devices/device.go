@@ -1,0 +1,255 @@
+package devices
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+
+	"carillon/allreduce"
+	"carillon/engine"
+	"carillon/internal/hostmemory"
+	"carillon/job/rng"
+	"carillon/job/tasks"
+	"carillon/model"
+	"carillon/model/decoding"
+	"carillon/model/devicequant"
+	"carillon/model/groups"
+	"carillon/shard"
+)
+
+// device implements engine.Device.
+type device struct {
+	set      *Set
+	session  *model.Session
+	expected []byte // the result of the test batch when the node started
+
+	// keeping lists the passes whose gradients wait on the device for Quantize. It needs no lock, because gradients
+	// are kept only on devices that run one pass at a time.
+	keeping []*pass
+}
+
+func (d *device) Number() int { return d.session.Backend().Number() }
+
+// Concurrency returns how many lanes can run at once, which is 1 on an accelerator. The CPU runs one lane per
+// core, as long as the lanes fit into half of the available memory. The remaining cores help with the matmuls.
+func (d *device) Concurrency() int {
+	threads := int64(d.session.Backend().Threads())
+	if threads < 2 || d.set.activations == 0 {
+		return 1
+	}
+
+	lanesInMemory := hostmemory.Available() / 2 / d.set.activations
+	return int(max(1, min(threads, lanesInMemory)))
+}
+
+// isShortOfMemory reports whether the host cannot keep the activations of further lanes.
+func (d *device) isShortOfMemory() bool {
+	return hostmemory.Available() < 2*int64(d.session.Backend().Threads()+1)*d.set.activations
+}
+
+func (d *device) Upload(weights []float32) ([]float32, error) {
+	d.set.freeMemory()
+	memory := d.session.Memory()
+	err := d.session.Upload(weights)
+	return memory, err
+}
+
+func (d *device) Unload() error { return d.session.Unload() }
+
+func (d *device) ReadBack(name string) ([]float32, error) { return d.session.ReadBack(name) }
+
+// prepareSelfTest runs the test batch, and records the result that each later SelfTest must reproduce. If gradients
+// are quantized on the device, it first checks that the device rounds them exactly as the host does.
+func (d *device) prepareSelfTest(q allreduce.Quantizer) (err error) {
+	if d.set.Model.QuantizesOnDevice {
+		if err := d.session.CheckQuantizer(q); err != nil {
+			return err
+		}
+	}
+
+	d.expected, err = d.runTestBatch()
+	return err
+}
+
+func (d *device) SelfTest() error {
+	got, err := d.runTestBatch()
+	if err != nil {
+		return err
+	}
+
+	if !bytes.Equal(got, d.expected) {
+		return fmt.Errorf("%w: the result is not the one from when the node started", engine.ErrWrongResults)
+	}
+	return nil
+}
+
+// runTestBatch returns the result of the shortest test batch.
+func (d *device) runTestBatch() ([]byte, error) {
+	b := d.set.testBatch
+	return d.session.SelfTest(b.Rows, slices.Min(b.Lengths), b.TargetLen, b.Seed)
+}
+
+func (d *device) Start(b *shard.Batch, dropout rng.Key, yield func() error) (_ engine.Pass, err error) {
+	p := &pass{device: d, batch: b}
+	if d.set.objective == nil {
+		p.backward, err = d.session.Open(*b, dropout)
+		return p, err
+	}
+
+	if p.groups, err = d.set.objective.Forward(d.session, b, dropout, yield); err != nil {
+		return nil, err
+	}
+
+	// With in-batch negatives, the loss needs the outputs of all lanes, so this lane must wait for the others. If
+	// memory is short, it frees its activations now, and recomputes them for the backward pass.
+	if d.set.Model.BatchLoss != nil && d.isShortOfMemory() {
+		err = p.groups.Free()
+	}
+	return p, err
+}
+
+func (d *device) Evaluate(b *shard.Batch, yield func() error) (engine.Result, error) {
+	if b.Task == tasks.SeqCls {
+		return d.evaluateClassifier(b, yield)
+	}
+	if d.set.objective == nil {
+		loss, err := d.session.LossYielding(*b, yield)
+		return engine.ResultOf(b, loss), err
+	}
+
+	p, err := d.Start(b, rng.Key{}, yield)
+	if err != nil {
+		return engine.Result{}, err
+	}
+	result := p.Result()
+	return result, p.Close()
+}
+
+// evaluateClassifier counts the correct predictions besides the loss. The loss alone misleads, because it rises as a
+// classifier grows confident, while its accuracy still improves.
+func (d *device) evaluateClassifier(b *shard.Batch, yield func() error) (engine.Result, error) {
+	loss, logits, err := d.session.LossAndLogits(*b, yield)
+	if err != nil {
+		return engine.Result{}, err
+	}
+
+	result := engine.ResultOf(b, loss)
+	result.Counters[allreduce.Classified] = int64(b.Real)
+
+	classes := len(logits) / b.Rows
+	for row, label := range b.Targets[:b.Real] {
+		predicted := decoding.Argmax(logits[row*classes : (row+1)*classes])
+		if predicted == int(label) {
+			result.Counters[allreduce.Correct]++
+		}
+	}
+	return result, nil
+}
+
+func (d *device) Quantize(q allreduce.Quantizer, exps []byte, onHost func(allreduce.Lane)) (engine.Download, error) {
+	var lanes []*devicequant.Lane
+	var noise []rng.Key
+	for _, p := range d.keeping {
+		lanes = append(lanes, p.kept)
+		noise = append(noise, p.noise)
+		p.kept = nil
+	}
+	d.keeping = nil
+
+	sum, err := devicequant.Quantize(q, exps, lanes, noise, onHost)
+	if err != nil {
+		return nil, err
+	}
+	return sum.Download, nil
+}
+
+// pass implements engine.Pass.
+type pass struct {
+	device *device
+	batch  *shard.Batch
+
+	// groups is set only if the loss compares several rows of an example, as DPO's does. In that case, Start has
+	// already run the whole forward pass.
+	groups *groups.Lane
+	// backward computes the gradient. If groups is set, it is created only when the backward pass begins, and stays
+	// nil if the gradient is zero.
+	backward *model.Backward
+	loss     float32
+
+	kept  *devicequant.Lane // the gradient that waits for Quantize, or nil
+	noise rng.Key
+}
+
+func (p *pass) Forward(bucket int) error {
+	if p.groups != nil {
+		return nil
+	}
+	return p.backward.Forward(bucket)
+}
+
+func (p *pass) SetOutputGradient(gradient []float32) { p.groups.SetWeights(gradient) }
+
+// resume prepares the backward pass of a loss that compares rows, by getting p.backward from p.groups. For other
+// losses it does nothing, because Start has already set p.backward.
+func (p *pass) resume() (err error) {
+	if p.groups != nil {
+		p.backward, err = p.groups.Backward()
+	}
+	return err
+}
+
+func (p *pass) Backward(g *allreduce.Gradient) (err error) {
+	if err := p.resume(); err != nil {
+		return err
+	}
+
+	if p.backward != nil {
+		p.loss, err = p.backward.Next(g.Add)
+	}
+	return err
+}
+
+func (p *pass) BackwardOnDevice(noise rng.Key) (exps []byte, err error) {
+	if err := errors.Join(p.freeGradient(), p.resume()); err != nil {
+		return nil, err
+	}
+
+	if p.kept, p.loss, err = p.backward.Keep(); err != nil {
+		return nil, err
+	}
+
+	p.noise = noise
+	p.device.keeping = append(p.device.keeping, p)
+	return p.kept.Exponents(), nil
+}
+
+// freeGradient frees the gradient that BackwardOnDevice has left on the device, unless Quantize has consumed it.
+func (p *pass) freeGradient() error {
+	if p.kept == nil {
+		return nil
+	}
+
+	err := p.kept.Close()
+	p.kept = nil
+	p.device.keeping = slices.DeleteFunc(p.device.keeping, func(other *pass) bool { return other == p })
+	return err
+}
+
+func (p *pass) Result() engine.Result {
+	switch {
+	case p.groups == nil:
+		return engine.ResultOf(p.batch, p.loss)
+	case p.device.set.Model.BatchLoss != nil:
+		return engine.Result{Outputs: p.groups.Outputs()}
+	default:
+		return engine.Result{Counters: p.groups.Counters()}
+	}
+}
+
+func (p *pass) Close() error {
+	if p.groups != nil {
+		return errors.Join(p.freeGradient(), p.groups.Free())
+	}
+	return errors.Join(p.freeGradient(), p.backward.Close())
+}

@@ -1,0 +1,110 @@
+package estimate
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"carillon/plan/steptime"
+
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
+)
+
+// String formats the estimate, without its warnings.
+func (e Estimate) String() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s; computed, not measured\n\n%s\n\n", e.Machines, e.Memory.Table())
+	step := fmt.Sprintf("%s for %s tokens, limited by %s", seconds(e.Step.Seconds()), humanize.Comma(int64(e.Tokens)), e.Step.Limit())
+
+	lines := []struct{ label, text string }{
+		{"a step", step},
+		{"  forward", phase(e.Step.Forward)},
+		{"  backward", phase(e.Step.Backward)},
+		{"devices busy", e.busyText()},
+		{"sent", e.Traffic.String()},
+		{"a checkpoint", e.checkpointText()},
+		{"a notice", e.noticeText()},
+		{"the job", e.jobText()},
+	}
+	for _, line := range lines {
+		fmt.Fprintf(&b, "%-14s%s\n", line.label, line.text)
+	}
+	return strings.TrimSuffix(b.String(), "\n")
+}
+
+// phase formats the duration of a step's forward or backward phase, and how long each resource is busy during it.
+func phase(p steptime.Phase) string {
+	var texts []string
+	for _, r := range p.Resources {
+		texts = append(texts, r.Name+" "+seconds(r.Seconds))
+	}
+	return seconds(p.Seconds) + ": " + strings.Join(texts, "; ")
+}
+
+func (e Estimate) checkpointText() string {
+	return fmt.Sprintf("%s, saved in %s; training pauses for %s",
+		humanize.Bytes(uint64(e.Save.Bytes)), seconds(e.Save.Seconds), seconds(e.Save.Pause))
+}
+
+// noticeText says whether a checkpoint can be saved between a preemption notice and the machine's shutdown. Google
+// Cloud and Azure give 30 s of notice, and AWS gives 120 s.
+func (e Estimate) noticeText() string {
+	const loss = "the steps since the last checkpoint are lost if all machines go at once"
+	switch {
+	case e.Save.Notice <= 30:
+		return "a save fits into 30 s and into 120 s"
+	case e.Save.Notice <= 120:
+		return "a save fits into 120 s, but not into 30 s: then " + loss
+	}
+	return "a save fits neither into 30 s nor into 120 s, so " + loss
+}
+
+func (e Estimate) busyText() string {
+	text := fmt.Sprintf("%.0f %% of a step", 100*e.Step.Busy)
+	if e.BusyLanes > 0 && e.Step.Busy < busyEnough {
+		text += fmt.Sprintf("; %.0f %% with lanes: %d, and then a host needs up to %s",
+			100*busyEnough, e.BusyLanes, humanize.Bytes(uint64(e.BusyMemory)))
+	}
+	return text
+}
+
+func (e Estimate) jobText() string {
+	text := english.Plural(int(e.Steps), "step", "") + " in " + seconds(3600*e.Hours())
+	if e.Machines.Price > 0 {
+		text += fmt.Sprintf(", which cost %.2f", e.Cost())
+	}
+	return text + ", with " + english.Plural(e.Saves, "checkpoint", "") + " but without startup, evaluations and lost machines"
+}
+
+// seconds formats a time with two or three digits.
+func seconds(s float64) string {
+	switch {
+	case s >= 7200:
+		return fmt.Sprintf("%.1f hours", s/3600)
+	case s >= 600:
+		return fmt.Sprintf("%.0f minutes", s/60)
+	case s >= 1:
+		return fmt.Sprintf("%.1f s", s)
+	default:
+		d := time.Duration(s * float64(time.Second))
+		return fmt.Sprintf("%d ms", d.Round(time.Millisecond).Milliseconds())
+	}
+}
+
+// MarshalJSON returns the main figures. The memory is that of one machine.
+func (e Estimate) MarshalJSON() ([]byte, error) {
+	return json.Marshal(map[string]any{
+		"nodes":               e.Machines.Count,
+		"memory":              e.Memory,
+		"steps":               e.Steps,
+		"tokens_per_step":     e.Tokens,
+		"seconds_per_step":    e.Step.Seconds(),
+		"bytes_sent_per_step": e.Traffic.Bytes,
+		"device_utilization":  e.Step.Busy,
+		"hours":               e.Hours(),
+		"cost":                e.Cost(),
+		"warnings":            e.Warnings,
+	})
+}

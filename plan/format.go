@@ -1,0 +1,104 @@
+package plan
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"carillon/data"
+	"carillon/data/chat"
+	"carillon/export"
+	"carillon/internal/tokenizer"
+	"carillon/job/tasks"
+	"carillon/model"
+	"carillon/run"
+)
+
+// readFormat reads the input format, such as the chat template and the system message, that the init_from adapter or
+// the base model was trained with.
+func (p *Plan) readFormat(context.Context, run.Env) (err error) {
+	// If the base model is missing or unsupported, report that, rather than an error about its format.
+	if _, err := model.KindOf(p.Spec.BaseModel); err != nil {
+		return err
+	}
+	if p.Spec.ReinitWeights {
+		return nil
+	}
+
+	p.facts.Learned, err = export.ReadLearnedFormat(p.Spec.BaseModel, p.Spec.InitFrom)
+	return err
+}
+
+// noteFormat warns if the model was trained with a different input format than the job uses. It requires p.HasData().
+func (p *Plan) noteFormat() {
+	start := "the base model"
+	if p.Spec.InitFrom != "" {
+		start = "init_from"
+	}
+
+	learned := p.facts.Learned
+	if changes := data.FormatChanges(learned, p.Spec.Input, p.baseTemplate); changes != nil {
+		p.warn(fmt.Sprintf("%s was trained with another input format, so what it has learned may not carry over: %s",
+			start, strings.Join(changes, "; ")))
+	}
+
+	if system := p.Spec.Input.System; system != p.facts.Data.Format.System {
+		p.notes = append(p.notes, fmt.Sprintf("conversations without a system message get that of %s: %.60q", start, system))
+	}
+}
+
+// hasUntrainedEnd reports whether the chat template ends a turn with a token, such as <|im_end|>, that the base model
+// never learned and that the job's method cannot train. The fine-tuned model would then be unable to end its answers.
+//
+// The EOS token is assumed to be trained. Any other token is checked, even if the model lists it as a stop token,
+// because an exported model always lists its end-of-turn token there, whether or not it has learned that token.
+func (p *Plan) hasUntrainedEnd(tok *tokenizer.Tokenizer) bool {
+	if p.Spec.TaskType.Output() != tasks.NextTokens {
+		return false
+	}
+
+	template, err := chat.OpenFormat(p.Spec.Input, tok)
+	if err != nil {
+		return false // Tokenizing reports the error if the data has conversations.
+	}
+
+	end, ok := template.EndOfTurn()
+	eos, _ := tok.EOS()
+	return ok && end != eos && model.CannotLearnToken(model.SettingsOf(p.Spec), end)
+}
+
+// templateAsSaved converts the recipe's chat_template to the form that a checkpoint stores, so that a resumed job can
+// compare the two. It repeats what was done when the job began: a file name is replaced by the file's text, and a
+// template that puts no special token after an answer is patched to put the EOS token there.
+//
+// The job may also have replaced the end-of-turn token with EOS, because the base model never learned that token. If
+// this replacement gives saved, which is the template in the checkpoint, then saved is returned.
+func (p *Plan) templateAsSaved(saved string) (template string, err error) {
+	template = p.Spec.ChatTemplate
+	if strings.HasSuffix(template, ".jinja") {
+		if template, err = chat.TemplateText(template); err != nil {
+			return "", err
+		}
+	}
+
+	tok, err := model.OpenTokenizer(p.Spec.BaseModel)
+	if err != nil {
+		return "", err
+	}
+	if template == "" && tok.ChatTemplate() == "" {
+		return "", nil
+	}
+
+	t, err := chat.OpenFormat(p.Spec.Format(), tok)
+	if err != nil {
+		return "", err
+	}
+
+	if replaced, _ := t.WithoutUntrainedEnd(); replaced != "" && replaced == saved {
+		return saved, nil
+	}
+
+	fixed, _ := t.WithEnd()
+	return cmp.Or(fixed, template), nil
+}

@@ -1,0 +1,152 @@
+package steptime
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
+
+	"carillon/backend"
+	"carillon/model/cost"
+)
+
+// Machines are identical machines that a job could be trained on.
+type Machines struct {
+	Count   int
+	Devices int // devices per machine
+	Device  Device
+	Cores   int     // cores per machine; 0 means twelve per device
+	Memory  int64   // bytes of memory per host; 0 means as much as the job needs
+	Link    float64 // each machine's network speed in bits per second; unused for a single machine
+	Price   float64 // the hourly price of one machine, in any currency; 0 if unknown
+}
+
+// Device is a GPU or a TPU chip, as in its vendor's data sheet. Rates are for dense matrices.
+type Device struct {
+	Name          string
+	Kind          string  // the backend that drives it: backend.CUDA or backend.TPU
+	Memory        float64 // bytes
+	BF16, Float32 float64 // peak FLOP/s; Float32 is the rate without tensor cores, because TF32 is off
+	Bandwidth     float64 // memory bandwidth in bytes per second
+}
+
+// H100 is NVIDIA's H100 SXM.
+var H100 = Device{
+	Name:      "H100",
+	Kind:      backend.CUDA,
+	Memory:    80e9,
+	BF16:      989e12,
+	Float32:   67e12,
+	Bandwidth: 3350e9,
+}
+
+// knownDevices lists the devices that ParseDevices accepts.
+var knownDevices = []Device{
+	{Name: "A10", Kind: backend.CUDA, Memory: 24e9, BF16: 125e12, Float32: 31e12, Bandwidth: 600e9},
+	{Name: "A10G", Kind: backend.CUDA, Memory: 24e9, BF16: 70e12, Float32: 31e12, Bandwidth: 600e9},
+	{Name: "A100-40GB", Kind: backend.CUDA, Memory: 40e9, BF16: 312e12, Float32: 19.5e12, Bandwidth: 1555e9},
+	{Name: "A100-80GB", Kind: backend.CUDA, Memory: 80e9, BF16: 312e12, Float32: 19.5e12, Bandwidth: 2039e9},
+	H100,
+	{Name: "H200", Kind: backend.CUDA, Memory: 141e9, BF16: 989e12, Float32: 67e12, Bandwidth: 4800e9},
+	{Name: "L4", Kind: backend.CUDA, Memory: 24e9, BF16: 121e12, Float32: 30e12, Bandwidth: 300e9},
+	{Name: "L40S", Kind: backend.CUDA, Memory: 48e9, BF16: 362e12, Float32: 91e12, Bandwidth: 864e9},
+	{Name: "RTX4090", Kind: backend.CUDA, Memory: 24e9, BF16: 165e12, Float32: 82e12, Bandwidth: 1008e9},
+	// A TPU computes a float32 matmul as six bfloat16 matmuls, so its float32 rate is a sixth of its bfloat16 rate.
+	{Name: "v5e", Kind: backend.TPU, Memory: 16e9, BF16: 197e12, Float32: 197e12 / 6, Bandwidth: 819e9},
+}
+
+// launchSeconds is the time for starting a kernel.
+const launchSeconds = 2e-6
+
+// Roofline returns a lower bound for a kernel's time in seconds, from its FLOPs and its memory traffic (Williams et
+// al., 2009, https://doi.org/10.1145/1498765.1498785).
+func (d Device) Roofline(k cost.Kernel) float64 {
+	peak := d.Float32
+	if k.BF16 {
+		peak = d.BF16
+	}
+	return max(k.FLOPs/peak, k.Bytes/d.Bandwidth) + launchSeconds
+}
+
+// ParseDevices reads the devices of a machine, such as "8xH100" or "L4".
+func ParseDevices(text string) (count int, d Device, err error) {
+	count = 1
+	name := text
+	if before, after, _ := strings.Cut(text, "x"); after != "" {
+		if n, err := strconv.Atoi(before); err == nil {
+			count = n
+			name = after
+		}
+	}
+
+	i := slices.IndexFunc(knownDevices, func(d Device) bool { return strings.EqualFold(d.Name, name) })
+	if i < 0 || count < 1 {
+		return 0, d, fmt.Errorf("expected a count and a device, such as 8xH100; the devices are %s", DeviceNames())
+	}
+	return count, knownDevices[i], nil
+}
+
+// DeviceOf finds the known device in a product name, such as "NVIDIA H100 80GB HBM3". If the device comes with several
+// memory sizes, DeviceOf returns the variant that is closest to memory, which is in bytes.
+func DeviceOf(model string, memory int64) (found Device, ok bool) {
+	words := strings.FieldsFunc(strings.ReplaceAll(model, "RTX ", "RTX"), func(r rune) bool { return r == ' ' || r == '-' })
+	distance := func(d Device) float64 { return math.Abs(d.Memory - float64(memory)) }
+
+	for _, d := range knownDevices {
+		name, _, _ := strings.Cut(d.Name, "-")
+		closest := !ok || distance(d) < distance(found)
+		if slices.Contains(words, name) && closest {
+			found = d
+			ok = true
+		}
+	}
+	return found, ok
+}
+
+// DeviceNames lists the names that ParseDevices accepts.
+func DeviceNames() string {
+	var names []string
+	for _, d := range knownDevices {
+		names = append(names, d.Name)
+	}
+	return strings.Join(names, ", ")
+}
+
+// ParseLink reads the speed of a network, such as "25Gbit", and returns bits per second.
+func ParseLink(text string) (float64, error) {
+	rate, unit, err := humanize.ParseSI(text)
+	valid := err == nil && rate >= 1e6 && slices.Contains([]string{"bit", "bit/s", "bps"}, unit)
+	if !valid {
+		return 0, fmt.Errorf("expected a speed of at least 1Mbit, such as 25Gbit")
+	}
+	return rate, nil
+}
+
+// Check returns an error if a field is out of its range.
+func (m Machines) Check() error {
+	switch {
+	case m.Count < 1 || m.Devices < 1 || m.Device.Kind == "":
+		return fmt.Errorf("%d machines with %d devices %q; expected at least one of each", m.Count, m.Devices, m.Device.Name)
+	case m.Count > 1 && m.Link <= 0:
+		return fmt.Errorf("%d machines need the speed of their link, such as 25Gbit", m.Count)
+	case m.Cores < 0:
+		return fmt.Errorf("%d cores; expected a positive integer", m.Cores)
+	case !(m.Price >= 0) || math.IsInf(m.Price, 0):
+		return fmt.Errorf("a price of %g; expected 0 or more", m.Price)
+	}
+	return nil
+}
+
+// String describes the machines in one line.
+func (m Machines) String() string {
+	text := fmt.Sprintf("%s with %d x %s (%s) and %d cores",
+		english.Plural(m.Count, "machine", ""), m.Devices, m.Device.Name, humanize.Bytes(uint64(m.Device.Memory)), m.Cores)
+	if m.Count > 1 {
+		text += ", " + humanize.SI(m.Link, "bit/s")
+	}
+	return text
+}

@@ -1,0 +1,157 @@
+package steptime
+
+import (
+	"math/bits"
+
+	"carillon/allreduce"
+	"carillon/model/cost"
+	"carillon/model/devicequant"
+)
+
+// These values are assumptions about machines that we have not measured (docs/cluster/large-models.md).
+const (
+	RooflineFraction = 0.7   // kernels run at this fraction of the speed that Device.Roofline allows
+	copyRate         = 10e9  // bytes per second between the host and each device, from unpinned memory
+	waitSeconds      = 1e-4  // a device's idle time after each program, until the host has started the next
+	linkFraction     = 0.9   // the fraction of a link's bits that carry data
+	memoryRate       = 2e9   // bytes per second of host memory bandwidth per core, counting at least 25 cores
+	maxSendRate      = 3.6e9 // bytes per second that a machine can send on all its all-reduce connections
+	maxStoreRate     = 2.8e9 // bytes per second that a machine uploads to S3: 32 parallel requests of 85 to 90 MB/s
+)
+
+// hostWork is what a processing stage costs on the host's CPU, per parameter (for sendWork, per byte).
+type hostWork struct {
+	seconds float64 // time on one core
+	bytes   float64 // memory traffic, both reads and writes
+}
+
+// The time of snapshotWork is assumed. The others were measured: quantizeWork and sendWork on an AMD Zen 4, and the
+// rest as docs/results.md#host-work describes.
+var (
+	quantizeWork = hostWork{seconds: 1.1e-9, bytes: 12}  // quantizing one lane's gradient
+	addWork      = hostWork{seconds: 0.5e-9, bytes: 2.5} // adding one device's quantized gradient
+	packWork     = hostWork{seconds: 7.4e-9, bytes: 18}  // requantizing, bit packing and the gradient norm
+	updateWork   = hostWork{seconds: 16e-9, bytes: 28}   // unpacking, AdamW, the hashes and the conversion to bfloat16
+	sendWork     = hostWork{seconds: 5e-9}               // sending one byte over TLS
+	snapshotWork = hostWork{seconds: 1.5e-9, bytes: 12}  // hashing the state for a checkpoint, or copying it
+)
+
+// rates holds the speeds from which the time of a step is computed. Machines.rates derives them, and tests set their own.
+type rates struct {
+	machines, devices int
+
+	kernel  func(cost.Kernel) float64 // a kernel's time in seconds
+	program float64                   // the seconds for which a device idles after each compiled program
+	copy    float64                   // bytes per second between the host and each device
+
+	cores              float64
+	memory, link, send float64 // bytes per second of the host's memory, its network link, and its all-reduce connections
+	update             float64 // the seconds that the optimizer update takes per parameter
+}
+
+func (m Machines) rates() rates {
+	r := rates{
+		machines: m.Count,
+		devices:  m.Devices,
+		kernel:   func(k cost.Kernel) float64 { return m.Device.Roofline(k) / RooflineFraction },
+		program:  waitSeconds,
+		copy:     copyRate,
+		cores:    float64(m.Cores),
+		memory:   memoryRate * float64(max(25, m.Cores)),
+		link:     linkFraction * m.Link / 8,
+		send:     maxSendRate,
+	}
+	r.update = r.host(updateWork, 1)
+	return r
+}
+
+// host returns the seconds that the work w takes for n parameters or bytes. The time is limited either by the cores or
+// by the memory bandwidth, whichever is slower.
+func (r rates) host(w hostWork, n float64) float64 {
+	return n * max(w.seconds/r.cores, w.bytes/r.memory)
+}
+
+// device returns the seconds that w takes on a device. w is the work for the longest batch, and fill scales it to the
+// average batch (Job.Fill).
+func (r rates) device(w cost.Work, fill float64) float64 {
+	seconds := float64(w.Programs) * r.program
+	for _, k := range w.Kernels {
+		k.FLOPs *= fill
+		k.Bytes *= fill
+		seconds += r.kernel(k)
+	}
+	return seconds
+}
+
+func (r rates) lanesOfDevice(j Job) int { return ceilDiv(j.Lanes, r.machines*r.devices) }
+
+// stages are the seconds that one gradient bucket takes in each stage of a step, for all lanes.
+type stages struct {
+	// The host runs the optimizer (update) and copies the new weights to a device (upload), which then runs the
+	// forward pass.
+	update, upload, forward float64
+
+	backward, quantize float64 // the backward pass, and quantizing its gradients, both on a device
+	blockingCopies     float64 // copies between a device and the host for which the backward pass waits
+	download, add      float64 // downloading each device's sum of gradients, and adding these sums on the host
+
+	// The all-reduce takes time on the network (link), on the cores that send the messages (send), and on the cores
+	// that encode the gradient (pack).
+	link, send, pack float64
+}
+
+func (r rates) stages(j Job, b cost.Bucket) stages {
+	size := float64(b.Parameters)
+	lanes := float64(r.lanesOfDevice(j))
+	lanesOfMachine := float64(ceilDiv(j.Lanes, r.machines))
+
+	s := stages{
+		update:   r.update * size,
+		upload:   float64(b.WeightBytes) / r.copy,
+		forward:  lanes * r.device(b.Forward, j.Fill),
+		backward: lanes * r.device(b.Backward, j.Fill),
+		pack:     r.host(packWork, size),
+	}
+
+	if j.QuantizesOnDevice {
+		// Quantizing on the device takes three more programs for each lane. The first concatenates the float32 gradients
+		// and converts them to the precision of the weights. The second finds the exponent by which each block of values
+		// is scaled. The third quantizes the gradient and adds it to the device's sum. The time of each program is
+		// estimated from the bytes that it reads and writes.
+		program := func(bytes float64) float64 { return r.program + r.kernel(cost.Kernel{Bytes: bytes}) }
+		gradient := float64(b.WeightBytes)
+		sum := size * float64(devicequant.SumBytes(j.Quantizer, int(lanes)))
+
+		s.backward += lanes * (program(4*size+gradient) + program(gradient))
+		s.quantize = lanes * program(gradient+2*sum)
+		s.blockingCopies = (lanes + 1) * size / allreduce.Block / r.copy
+		s.download = sum / r.copy
+		s.add = r.host(addWork, size*min(lanesOfMachine, float64(r.devices)))
+	} else {
+		s.blockingCopies = lanes * 4 * size / r.copy
+		s.add = r.host(quantizeWork, size*lanesOfMachine)
+	}
+
+	if nodes := min(r.machines, j.Lanes); nodes > 1 {
+		sent := allreduce.MaxBytesSent(j.Algorithm, j.Quantizer, nodes, b.Parameters) * usualShare(j.Quantizer, lanesOfMachine)
+		s.link = sent / r.link
+		s.send = max(sent/r.send, r.host(sendWork, sent))
+	}
+	return s
+}
+
+// usualShare returns the typical traffic of a dense gradient, as a fraction of allreduce.MaxBytesSent.
+//
+// The all-reduce sends each value twice: in the sum of a machine's lanes, and in the finished sum of all lanes.
+// MaxBytesSent assumes the worst case for the width of these integers, but real gradients need fewer bits:
+//   - Both sums have a bit that only the largest possible integer needs. It is normally unused.
+//   - A sum of n lanes can be n times as large as one lane, which takes log2(n) more bits. But a sum of independent
+//     values typically grows by √n, which takes half as many.
+func usualShare(q allreduce.Quantizer, lanesOfMachine float64) float64 {
+	partialBits, finishedBits := q.SumBits()
+	log2Lanes := bits.Len(uint(lanesOfMachine) - 1)
+	usualBits := float64(q.Bits()) + float64(log2Lanes)/2 + float64(finishedBits-1)
+	return usualBits / float64(partialBits+finishedBits)
+}
+
+func ceilDiv(a, b int) int { return (a + b - 1) / b }
