@@ -100,8 +100,6 @@ type LabelCount struct {
 	Train, Validation int
 }
 
-func (l LabelCount) total() int { return l.Train + l.Validation }
-
 // Overlapping returns the number of training and replayed examples whose input is in the validation set, dropped or not.
 func (r Report) Overlapping() int {
 	n := r.Overlap

@@ -1,7 +1,6 @@
 package data
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 
@@ -50,48 +49,6 @@ warning: 20.0 % of the examples are longer than sequence_len 32, and are truncat
 warning: more than half of the computed tokens are padding: consider length_buckets`
 	if got := withWarnings(r); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
-	}
-}
-
-func TestARareLabelThatLooksLikeATypoGetsAWarning(t *testing.T) {
-	for _, tt := range []struct {
-		rare, common string
-		isTypo       bool
-	}{
-		{"biling", "billing", true},
-		{"recieved", "received", true},
-		{"card_arival", "card_arrival", true},
-		{"Returns", "return", true},
-		{"atypical", "typical", false},
-		{"irrelevant", "relevant", false},
-		{"hypotension", "hypertension", false},
-		{"grade b", "grade a", false},
-		{"stage iv", "stage ii", false},
-		{"billing x", "billing", false},
-		{"2021", "2012", false},
-		{"level 10", "level 1", false},
-	} {
-		labels := []LabelCount{{Name: tt.common, Train: 90}, {Name: tt.rare, Train: 2, Validation: 1}}
-		r := Report{Task: tasks.SeqCls, Examples: 92, Balance: "none", Labels: labels}
-
-		got := strings.Join(r.Warnings(), "\n")
-		warnsOfTypo := strings.Contains(got, fmt.Sprintf("%q (3 examples) looks like a misspelling of %q", tt.rare, tt.common))
-		advisesBalance := strings.Contains(got, "consider balance")
-		if warnsOfTypo != tt.isTypo || advisesBalance == tt.isTypo {
-			t.Errorf("%q beside %q: the warnings are\n%s", tt.rare, tt.common, got)
-		}
-	}
-}
-
-func BenchmarkWarningsWithManyLabels(b *testing.B) {
-	r := Report{Task: tasks.SeqCls, Balance: "none"}
-	for i := range 10_000 {
-		name := fmt.Sprintf("%c%c%cology", 'a'+i%26, 'a'+i/26%26, 'a'+i/26/26)
-		r.Labels = append(r.Labels, LabelCount{Name: name + name, Train: 10_000 / (i + 1)})
-	}
-
-	for b.Loop() {
-		r.misspellingWarnings()
 	}
 }
 

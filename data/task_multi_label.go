@@ -39,6 +39,6 @@ func previewLabelSet(t *Tokenized, _ int, p *PreviewRow) {
 func describeLabelSets(r Report) description {
 	return description{
 		lines:    []reportLine{r.labelsLine(r.Examples)},
-		warnings: append(r.misspellingWarnings(), untrainedLabelWarnings(r)...),
+		warnings: untrainedLabelWarnings(r),
 	}
 }

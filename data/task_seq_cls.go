@@ -107,12 +107,9 @@ func describeClasses(r Report) description {
 			n, plural(r.Examples, "example"))
 	}
 
-	d.warnings = append(d.warnings, r.misspellingWarnings()...)
-
-	// Balancing would give a misspelled class a large weight, so the data must be corrected first.
 	few, many := r.extremes()
 	isUnbalanced := many.Train > 10*few.Train && r.Balance == "none"
-	if _, isMisspelled := newLabelIndex(r.Labels).intendedLabel(few); isUnbalanced && !isMisspelled {
+	if isUnbalanced {
 		d.warn("class %q has more than ten times the examples of %q: consider balance: weights or sampling", many.Name, few.Name)
 	}
 

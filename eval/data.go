@@ -65,15 +65,10 @@ var ErrNoValidationSet = errors.New("there is no validation set: set val_set_siz
 
 // Validation returns the validation examples of a corpus. spec must be resolved.
 func Validation(c *data.Corpus, spec job.Spec) (*Data, error) {
-	examples, err := c.WithBaseline(spec.Baseline)
-	if err != nil {
-		return nil, job.BadInput(err)
-	}
-
 	d := newData(spec, nil)
 	d.sharedTexts = c.SharedFirstTexts()
 	d.choosesThreshold = spec.ChoosesThreshold()
-	for _, x := range examples {
+	for _, x := range c.Examples() {
 		if x.Validation {
 			d.Examples = append(d.Examples, x)
 		}

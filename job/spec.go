@@ -75,8 +75,7 @@ type Data struct {
 	TrainShare float64 `json:"train_share,omitempty"`
 
 	// Baseline is a column with baseline predictions, such as those of your current system. It is scored next to the model,
-	// and is not trained on. If SplitBy contains dates, it can also be a lag such as "6 months earlier" (or days, weeks,
-	// years): the baseline then predicts the value that the output had that long ago.
+	// and is not trained on.
 	Baseline string `json:"baseline,omitempty"`
 	// OnBadRow says what to do with an invalid record: error (stop) or skip (count it and continue). Records with a missing
 	// value are always counted and skipped.
