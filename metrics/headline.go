@@ -2,7 +2,6 @@ package metrics
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 
@@ -119,23 +118,6 @@ func (h Headline) Doubt() string {
 		return ""
 	}
 	return "the model " + h.Mark() + ": " + reason
-}
-
-// Lead returns by how much h is better than another headline of the same metric, and whether that is significant
-// at p = 0.05. The difference must exceed √(a² + b²), where a is the distance from the higher score down to its lower
-// bound, and b from the lower score up to its upper bound (Newcombe, 1998, method 10). This assumes independent
-// samples. If both models were scored on the same records, a paired test is more sensitive.
-func (h Headline) Lead(other Headline) (gain float64, significant bool) {
-	gain = Named(h.Metric).Gain(h.Value, other.Value)
-
-	higher, lower := h, other
-	if h.Value < other.Value {
-		higher, lower = other, h
-	}
-
-	hasIntervals := h.Low < h.High && other.Low < other.High
-	margin := math.Hypot(higher.Value-higher.Low, lower.High-lower.Value)
-	return gain, hasIntervals && higher.Value-lower.Value > margin
 }
 
 // MeanOverSeeds returns the headline of runs that differ only by their seed. It averages the scores and the bounds of

@@ -24,7 +24,7 @@ var readOnly = []string{
 	"POST /v1/predict", "POST /v1/responses", "GET /metrics",
 	"GET /v1/files", "GET /v1/files/{id}", "GET /v1/fine_tuning/jobs", "GET /v1/fine_tuning/jobs/{id}",
 	"GET /v1/fine_tuning/jobs/{id}/events", "GET /v1/fine_tuning/jobs/{id}/checkpoints",
-	"GET /{$}", "GET /page.js", "GET /runs/{id}", "GET /compare", "GET /machines", "GET /try", "POST /try",
+	"GET /{$}", "GET /page.js", "GET /runs/{id}", "GET /machines", "GET /try", "POST /try",
 }
 
 func (s *testServer) routesWithKeys() []route {

@@ -78,7 +78,7 @@ func TestThePagesWorkBehindAPathPrefix(t *testing.T) {
 	s.shows("/runs/"+id, ">n1<", ">checkpoints<")
 
 	link := regexp.MustCompile(`(?:href|src|action)="([^"]*)"`)
-	known := regexp.MustCompile(`^` + prefix + `/(|page\.js|new|try|machines|compare|files(/.*)?|runs/` + id + `(/report|/download/\w+)?)$`)
+	known := regexp.MustCompile(`^` + prefix + `/(|page\.js|new|try|machines|files(/.*)?|runs/` + id + `(/report|/download/\w+)?)$`)
 
 	for _, path := range []string{"/", "/new", "/new?file=" + file, "/try", "/machines", "/runs/" + id, "/runs/a%2Fb/report"} {
 		response := must(s.client.Get(s.url + path))

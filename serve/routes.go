@@ -64,7 +64,6 @@ func (s *Server) routes() []route {
 		{"GET /runs/{id}/report", keys.Train, s.pages.Report}, // A report quotes training data, which the role Look may not read.
 		{"GET /runs/{id}/download/{kind}", keys.Train, s.download},
 		{"POST /runs/{id}", keys.Train, s.pages.Change},
-		{"GET /compare", keys.Look, s.pages.Compare},
 		{"GET /machines", keys.Look, s.pages.Machines},
 		{"GET /try", keys.Look, s.pages.Try},
 		{"POST /try", keys.Look, s.queued(s.pages.Try)},

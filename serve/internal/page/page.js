@@ -1,4 +1,4 @@
-// follow fetches a live page repeatedly, and replaces the parts that the server has changed. The others keep their focus and their checkboxes.
+// follow fetches a live page repeatedly, and replaces the parts that the server has changed. The others keep their focus.
 async function follow() {
   const parts = new Map([...document.querySelectorAll("[data-part]")].map(part => [part, part.innerHTML]));
   for (let live = true; live; ) {

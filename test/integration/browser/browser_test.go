@@ -139,20 +139,15 @@ func TestADayInTheBrowser(t *testing.T) {
 	b.do(chromedp.SendKeys(css("[name=text]"), "the bell number 3 "), chromedp.Click(css("button.main + button")))
 	b.waitForText(".answers", "base model")
 
-	// The user searches, sorts and compares the runs.
+	// The user searches and sorts the runs.
 	b.startJob(url, "other", "{max_steps: 20, learning_rate: 0.01, watch: none}")
 	b.waitForText("#result", "SHA-256")
 	b.do(chromedp.Navigate(url), chromedp.SendKeys(css("[name=q]"), "SHORT\r"))
-	b.waitForText("#runs:not(:has([aria-label='compare other']))", "short")
+	b.waitForText("#runs:not(:has(tr:nth-child(3)))", "short")
 	b.do(chromedp.Navigate(url), chromedp.Click(css("a[href$='sort=Score']")))
 	b.waitForText("#runs", "Score ▾")
 	b.waitForText("#runs tr:nth-child(2)", "other")
-	b.do(chromedp.Click(css("[aria-label='compare short']")), chromedp.Click(css("[aria-label='compare other']")))
 	b.checkLayout("runs")
-	b.do(chromedp.Click(css("#runs button")))
-	b.waitForText("main", "learning rate")
-	b.waitForText(".headline", "other is better")
-	b.checkLayout("compare")
 
 	b.do(chromedp.Click(css("nav a[href$='/machines']")))
 	b.waitForText("#machines", "m1")
