@@ -5,13 +5,13 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"carillon/internal/filesystem"
 	"carillon/internal/safetensors"
 	"carillon/model/sentence"
 )
@@ -68,32 +68,17 @@ func hashDir(ctx context.Context, dir string, opts Options) (sum [sha256.Size]by
 			return sum, err
 		}
 
-		h, err := HashFile(filepath.Join(dir, name))
+		h, err := filesystem.HashFile(filepath.Join(dir, name), sha256.New())
 		if err != nil {
 			return sum, err
 		}
-		fmt.Fprintf(&lines, "%s %x\n", name, h)
+		fmt.Fprintf(&lines, "%s %s\n", name, h)
 	}
 
 	if opts.ReinitWeights {
 		fmt.Fprintf(&lines, "random weights, seed %d\n", opts.Seed)
 	}
 	return sha256.Sum256([]byte(lines.String())), nil
-}
-
-// HashFile returns the SHA-256 of a file.
-func HashFile(path string) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-
-	h := sha256.New()
-	if _, err := io.Copy(h, f); err != nil {
-		return nil, fmt.Errorf("read %s: %w", path, err)
-	}
-	return h.Sum(nil), nil
 }
 
 // ParametersIn returns the number of parameters in the weight files in dir, or 0 if it cannot open them.

@@ -2,6 +2,7 @@ package predict
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,10 +13,10 @@ import (
 	"carillon/backend"
 	"carillon/internal/bounded"
 	"carillon/internal/durable"
+	"carillon/internal/filesystem"
 	"carillon/internal/hub"
 	"carillon/internal/version"
 	"carillon/job"
-	"carillon/model"
 )
 
 // referenceVersion is the version of the format of a Reference.
@@ -143,8 +144,8 @@ func HashFiles(dir string) (map[string]string, error) {
 			return nil
 		}
 
-		sum, err := model.HashFile(path)
-		sums[name] = fmt.Sprintf("%x", sum)
+		sum, err := filesystem.HashFile(path, sha256.New())
+		sums[name] = sum
 		return err
 	})
 	return sums, err

@@ -12,6 +12,7 @@ import (
 	"carillon/engine"
 	"carillon/engine/enginetest"
 	"carillon/internal/testtool"
+	"carillon/internal/wait"
 	"carillon/train/roster"
 )
 
@@ -82,7 +83,7 @@ func (m largeModel) train(t *testing.T) (got outcome, seconds float64) {
 			node := s.start(fmt.Sprint("n", i+1), model.configure(&calls[i]))
 			node.BeforeExchange = func(ctx context.Context, _ uint64, hop allreduce.Hop, _ [][]byte) error {
 				if hop.Phase != allreduce.PhaseExponents {
-					sleep(ctx, m.wire, nil)
+					wait.Sleep(ctx, m.wire, nil)
 				}
 				return context.Cause(ctx)
 			}

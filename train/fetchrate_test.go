@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"carillon/internal/testtool"
+	"carillon/internal/wait"
 	"carillon/train/roster"
 )
 
@@ -44,7 +45,7 @@ func (l *distantLinks) transfer(ctx context.Context) {
 	l.longest = max(l.longest, queued)
 	l.mu.Unlock()
 
-	sleep(ctx, queued+l.chunkTime+l.roundTrip, nil)
+	wait.Sleep(ctx, queued+l.chunkTime+l.roundTrip, nil)
 }
 
 // In a transfer of 4 GB, the window fills a link of any latency, and builds no long queue on a slow one.
@@ -93,7 +94,7 @@ func TestNextSumIsFetchedWhileOneIsApplied(t *testing.T) {
 				t.Errorf("the sum of step %d is damaged", sum.at.step)
 			}
 			steps = append(steps, sum.at.step)
-			sleep(t.Context(), 2*time.Second, nil)
+			wait.Sleep(t.Context(), 2*time.Second, nil)
 			return nil
 		})
 		if err != nil {

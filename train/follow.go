@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"carillon/internal/wait"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -90,7 +91,7 @@ func (j *joiner) follow(ctx context.Context, r roster.Roster) (started bool, _ e
 			return false, err
 		}
 		if j.replica.step() == mine.Step {
-			sleep(ctx, handshakeInterval, changed)
+			wait.Sleep(ctx, handshakeInterval, changed)
 		}
 	}
 

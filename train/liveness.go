@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"carillon/allreduce"
+	"carillon/internal/wait"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -81,7 +82,7 @@ func (l *liveness) monitorMember(ctx context.Context, m roster.Member, onLost fu
 			return
 		}
 
-		sleep(ctx, pingInterval, nil)
+		wait.Sleep(ctx, pingInterval, nil)
 	}
 }
 

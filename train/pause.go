@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"carillon/internal/wait"
 	"carillon/train/roster"
 )
 
@@ -78,7 +79,7 @@ func (t *Trainer) pauseForJoiner(ctx context.Context, r roster.Roster) error {
 		}
 
 		t.liveness.work.Add(1) // The other members must not mistake the pause for a hang.
-		sleep(ctx, time.Second, changed)
+		wait.Sleep(ctx, time.Second, changed)
 	}
 	return context.Cause(ctx)
 }

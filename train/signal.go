@@ -3,7 +3,6 @@ package train
 import (
 	"context"
 	"sync"
-	"time"
 )
 
 // signal tells waiting goroutines that something has changed. The parts of a Trainer share one, because a condition
@@ -49,14 +48,5 @@ func (s *signal) await(ctx context.Context, ready func() bool) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-	}
-}
-
-// sleep waits for some time, or until ctx ends or changed is closed. changed may be nil.
-func sleep(ctx context.Context, d time.Duration, changed <-chan struct{}) {
-	select {
-	case <-time.After(d):
-	case <-changed:
-	case <-ctx.Done():
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"carillon/allreduce"
+	"carillon/internal/wait"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -89,7 +90,7 @@ func (t *Trainer) synchronize(ctx context.Context, r roster.Roster) error {
 		}
 
 		if isIdle || actionErr != nil {
-			sleep(ctx, handshakeInterval, changed)
+			wait.Sleep(ctx, handshakeInterval, changed)
 		}
 	}
 }

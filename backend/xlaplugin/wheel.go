@@ -7,7 +7,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"carillon/internal/download"
+	"carillon/internal/filesystem"
 )
 
 // A wheel is a published Python package file, pinned by its hash. The fields about the library are set only for the
@@ -39,7 +39,7 @@ func (w wheel) check(path string) error {
 		return fmt.Errorf("%s %s is damaged: %d bytes, expected %d", w.description, path, info.Size(), w.librarySize)
 	}
 
-	sum, err := download.HashFile(path, xxh3.New128())
+	sum, err := filesystem.HashFile(path, xxh3.New128())
 	if err != nil {
 		return fmt.Errorf("read %s: %w", w.description, err)
 	}
@@ -51,7 +51,7 @@ func (w wheel) check(path string) error {
 
 // checkWheel returns nil if the file is the pinned wheel.
 func (w wheel) checkWheel(path string) error {
-	sum, err := download.HashFile(path, sha256.New())
+	sum, err := filesystem.HashFile(path, sha256.New())
 	if err != nil {
 		return fmt.Errorf("read the wheel: %w", err)
 	}

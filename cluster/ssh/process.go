@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+
+	"al.essio.dev/pkg/shellescape"
 )
 
 // ownDir is a placeholder for a remote process's private directory. The host's shell expands it, but only at the
@@ -35,7 +37,7 @@ umask "$umask"
 // directories returns a script that sets $top to the cluster's directory, and $host to the subdirectory of host i.
 // Each host needs its own subdirectory, because several host names may refer to one machine.
 func (c *Cluster) directories(i int) string {
-	return fmt.Sprintf(`top="${TMPDIR:-/tmp}"/%s; host="$top/%d"`, shellQuote(c.remoteDir), i+1)
+	return fmt.Sprintf(`top="${TMPDIR:-/tmp}"/%s; host="$top/%d"`, shellescape.Quote(c.remoteDir), i+1)
 }
 
 // start starts the program on host i. It copies the files in secrets to the directory "secrets" in ownDir.
@@ -50,7 +52,7 @@ func (c *Cluster) start(i int, name string, args []string, secrets ...string) er
 		if strings.HasPrefix(arg, ownDir) {
 			words = append(words, `"`+arg+`"`)
 		} else {
-			words = append(words, shellQuote(arg))
+			words = append(words, shellescape.Quote(arg))
 		}
 	}
 	script := fmt.Sprintf(`%s; dir="$host/%s"; set -- %s; %s`, c.directories(i), args[0], strings.Join(words, " "), processScript)

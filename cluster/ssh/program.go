@@ -11,7 +11,7 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 
-	"carillon/internal/download"
+	"carillon/internal/filesystem"
 )
 
 // program is an executable of Carillon on this machine.
@@ -62,7 +62,7 @@ func readProgram(file string) (p program, err error) {
 		platform: settings["GOOS"] + "/" + settings["GOARCH"],
 		version:  info.Main.Path + " " + info.Main.Version,
 	}
-	p.sha256, err = download.HashFile(file, sha256.New())
+	p.sha256, err = filesystem.HashFile(file, sha256.New())
 	return p, err
 }
 

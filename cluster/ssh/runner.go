@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"al.essio.dev/pkg/shellescape"
+
 	"carillon/internal/subprocess"
 )
 
@@ -26,7 +28,7 @@ type SSH struct{ Program []string } // ssh and its options
 // Command implements Runner. In batch mode, ssh fails instead of asking for a password.
 func (s SSH) Command(h Host, script string) []string {
 	options := []string{"-o", "BatchMode=yes", "-o", "ConnectTimeout=10", "-T"}
-	return slices.Concat(s.Program, options, []string{h.Name, "sh -c " + shellQuote(script)})
+	return slices.Concat(s.Program, options, []string{h.Name, "sh -c " + shellescape.Quote(script)})
 }
 
 // Srun runs commands inside a Slurm allocation.
@@ -37,9 +39,6 @@ func (s Srun) Command(h Host, script string) []string {
 	options := []string{"--nodes=1", "--ntasks=1", "--overlap", "--kill-on-bad-exit=0", "--nodelist=" + h.Name}
 	return slices.Concat(s.Program, options, []string{"sh", "-c", script})
 }
-
-// shellQuote quotes a string for the shell.
-func shellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
 // ErrConnection means that ssh could not reach a host or log in, or that it lost the connection.
 var ErrConnection = errors.New("the SSH connection failed")

@@ -117,9 +117,3 @@ func FuzzHosts(f *testing.F) {
 		}
 	})
 }
-
-func TestQuoting(t *testing.T) {
-	if got := shellQuote("it's $HOME"); got != `'it'\''s $HOME'` {
-		t.Errorf("%s", got)
-	}
-}

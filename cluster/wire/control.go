@@ -17,6 +17,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"carillon/cluster/pki"
+	"carillon/internal/wait"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -253,7 +254,7 @@ func (c *Control) requestWithRetry(ctx context.Context, subject string, payload 
 			return answer, withCause(ctx, err)
 		}
 
-		if !sleep(ctx, redialInterval) {
+		if !wait.Sleep(ctx, redialInterval, nil) {
 			return answer, withCause(ctx, err)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"carillon/cluster/pki"
+	"carillon/internal/wait"
 )
 
 // hubConn is a connection to one coordinator.
@@ -79,7 +80,7 @@ func (h *hubConn) awaitConnection(ctx context.Context) {
 	defer cancel()
 
 	for !h.nc.IsConnected() {
-		if !sleep(ctx, connectTimeout/50) {
+		if !wait.Sleep(ctx, connectTimeout/50, nil) {
 			return
 		}
 	}
@@ -120,14 +121,4 @@ func (h *hubConn) request(ctx context.Context, timeout time.Duration, subject st
 		return nil, err
 	}
 	return msg.Data, nil
-}
-
-// sleep waits for d and returns true, or returns false as soon as ctx ends.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -4,11 +4,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+
+	"carillon/internal/bounded"
 )
 
 // These are the values of tokenizer.ggml.token_type.
@@ -84,7 +85,7 @@ type tokenizerFile struct {
 // exceed the number of the tokenizer's tokens. chat says whether the model is for conversations; see describeSpace.
 func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 	var f tokenizerFile
-	if err := readJSON(dir, "tokenizer.json", &f); err != nil {
+	if err := bounded.ReadJSON(filepath.Join(dir, "tokenizer.json"), bounded.Tokenizer, &f); err != nil {
 		return err
 	}
 	if f.Model.Type != "BPE" {
@@ -292,7 +293,7 @@ func signature(raw json.RawMessage) string {
 // describeRoles adds the IDs of the BOS, EOS, unknown and padding tokens to the metadata, and the chat templates.
 func (f tokenizerFile) describeRoles(m *metadata, dir string, tokens []string) error {
 	var config map[string]json.RawMessage
-	if err := readJSON(dir, "tokenizer_config.json", &config); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := bounded.ReadOptionalConfig(filepath.Join(dir, "tokenizer_config.json"), &config); err != nil {
 		return err
 	}
 

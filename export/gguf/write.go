@@ -8,16 +8,13 @@ package gguf
 import (
 	"bufio"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"math"
-	"path/filepath"
 	"slices"
 	"strings"
 
-	"carillon/internal/bounded"
 	"carillon/internal/durable"
 	"carillon/internal/floatbytes"
 	"carillon/internal/safetensors"
@@ -196,18 +193,6 @@ func write(m *metadata, dir, path string, o Options) error {
 		return err
 	}
 	return out.Replace()
-}
-
-func readJSON(dir, name string, into any) error {
-	path := filepath.Join(dir, name)
-	text, err := bounded.ReadFile(path, 1<<30)
-	if err != nil {
-		return fmt.Errorf("%s: %w", path, err)
-	}
-	if err := json.Unmarshal(text, into); err != nil {
-		return fmt.Errorf("%s: %w", path, err)
-	}
-	return nil
 }
 
 // writeFile writes the header, the metadata, the descriptions of the tensors, and their data.

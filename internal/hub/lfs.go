@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	"carillon/internal/download"
+	"carillon/internal/filesystem"
 )
 
 // lfsMedia is the media type of git LFS messages.
@@ -43,7 +44,7 @@ func (c Client) sendLarge(ctx context.Context, r Repo, files []*upload) error {
 		}
 
 		var err error
-		if f.sum, err = download.HashFile(f.path, sha256.New()); err != nil {
+		if f.sum, err = filesystem.HashFile(f.path, sha256.New()); err != nil {
 			return err
 		}
 		large[f.sum] = f

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"carillon/internal/bounded"
 )
 
 // component is a normalizer, pre-tokenizer, post-processor or decoder as tokenizer.json describes it.
@@ -68,7 +70,7 @@ func (p *component) read(dst any) error {
 func optionError(err error) error {
 	var kind *json.UnmarshalTypeError
 	if errors.As(err, &kind) {
-		return fmt.Errorf("option %q is a JSON %s, expected %s", kind.Field, kind.Value, describeJSONType(kind.Type))
+		return fmt.Errorf("option %q is a JSON %s, expected %s", kind.Field, kind.Value, bounded.DescribeJSONType(kind.Type))
 	}
 	if name, ok := strings.CutPrefix(err.Error(), "json: unknown field "); ok {
 		return fmt.Errorf("option %s is not supported", name)

@@ -58,23 +58,23 @@ func readConfig(dir, class string) (*config, error) {
 	_, err := os.Stat(c.file)
 	c.exists = err == nil
 
-	if err := readJSON(c.file, &c.tokens); err != nil {
+	if err := bounded.ReadOptionalConfig(c.file, &c.tokens); err != nil {
 		return nil, err
 	}
 
 	for _, path := range []string{c.file, filepath.Join(dir, "special_tokens_map.json")} {
 		n := specialTokensFile{path: path}
-		if err := readJSON(path, &n.roles); err != nil {
+		if err := bounded.ReadOptionalConfig(path, &n.roles); err != nil {
 			return nil, err
 		}
 		c.named = append(c.named, n)
 	}
 
-	if err := readJSON(c.idsPath, &c.ids); err != nil {
+	if err := bounded.ReadOptionalConfig(c.idsPath, &c.ids); err != nil {
 		return nil, err
 	}
 	if c.tokens.Added == nil {
-		if err := readJSON(filepath.Join(dir, "added_tokens.json"), &c.added); err != nil {
+		if err := bounded.ReadOptionalConfig(filepath.Join(dir, "added_tokens.json"), &c.added); err != nil {
 			return nil, err
 		}
 	}
@@ -114,7 +114,7 @@ func (c *tokenizerConfig) template(dir string) (string, error) {
 		var processor struct {
 			Chat string `json:"chat_template"`
 		}
-		err := readJSON(filepath.Join(dir, "chat_template.json"), &processor)
+		err := bounded.ReadOptionalConfig(filepath.Join(dir, "chat_template.json"), &processor)
 		return processor.Chat, err
 	}
 

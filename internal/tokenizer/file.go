@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"reflect"
 	"strings"
 
 	"carillon/internal/bounded"
@@ -90,7 +89,7 @@ func findSource(dir, class string) (sourceFile, error) {
 
 	if hasSlowFiles(dir) {
 		var c tokenizerConfig
-		if err := readJSON(filepath.Join(dir, "tokenizer_config.json"), &c); err != nil {
+		if err := bounded.ReadOptionalConfig(filepath.Join(dir, "tokenizer_config.json"), &c); err != nil {
 			return sourceFile{}, err
 		}
 		data, err := slowFile(dir, cmp.Or(c.Class, class))
@@ -174,48 +173,14 @@ func unmarshalStrict(data []byte, v any) error {
 		if name, ok := strings.CutPrefix(err.Error(), "json: unknown field "); ok {
 			return fmt.Errorf("option %s is not supported", name)
 		}
-		// The decoder's message does not say where the problem is. Decode again with unmarshal, whose message does.
-		return unmarshal(data, v)
+		// The decoder's message does not say where the problem is. Decode again with bounded.Unmarshal, whose message does.
+		return bounded.Unmarshal(data, v)
 	}
 
-	// The decoder ignores trailing data, but unmarshal reports it.
+	// The decoder ignores trailing data, but bounded.Unmarshal reports it.
 	if len(bytes.TrimSpace(data[d.InputOffset():])) > 0 {
-		return unmarshal(data, v)
+		return bounded.Unmarshal(data, v)
 	}
 
 	return nil
-}
-
-// unmarshal decodes JSON into v. Its errors give the position in data.
-func unmarshal(data []byte, v any) error {
-	err := json.Unmarshal(data, v)
-	var syntax *json.SyntaxError
-	var kind *json.UnmarshalTypeError
-	switch {
-	case errors.As(err, &syntax):
-		if int(syntax.Offset) >= len(data) {
-			return fmt.Errorf("truncated: the JSON is incomplete after %d bytes", len(data))
-		}
-		return fmt.Errorf("byte %d: %w", syntax.Offset, err)
-	case errors.As(err, &kind) && kind.Field == "":
-		return fmt.Errorf("a JSON %s, expected an object", kind.Value)
-	case errors.As(err, &kind):
-		return fmt.Errorf("byte %d: field %q is a JSON %s, expected %s", kind.Offset, kind.Field, kind.Value, describeJSONType(kind.Type))
-	}
-	return err
-}
-
-// describeJSONType describes the JSON value for a Go type.
-func describeJSONType(t reflect.Type) string {
-	switch t.Kind() {
-	case reflect.Bool:
-		return "true or false"
-	case reflect.String:
-		return "a string"
-	case reflect.Int:
-		return "an integer"
-	case reflect.Slice:
-		return "a list"
-	}
-	return "an object"
 }

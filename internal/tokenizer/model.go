@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+
+	"carillon/internal/bounded"
 )
 
 // model turns one word, after normalization and pre-tokenization, into ids, which encode
@@ -111,7 +113,7 @@ func (p *filePiece) UnmarshalJSON(data []byte) error {
 func withFieldName(field string, err error) error {
 	var kind *json.UnmarshalTypeError
 	if errors.As(err, &kind) {
-		return fmt.Errorf("field %q is a JSON %s, expected %s", field, kind.Value, describeJSONType(kind.Type))
+		return fmt.Errorf("field %q is a JSON %s, expected %s", field, kind.Value, bounded.DescribeJSONType(kind.Type))
 	}
 	return err
 }

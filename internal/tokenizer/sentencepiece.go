@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -66,14 +65,14 @@ type spConfig struct {
 
 func readSPConfig(dir string) (spConfig, error) {
 	var c spConfig
-	if err := readJSON(filepath.Join(dir, "tokenizer_config.json"), &c); err != nil {
+	if err := bounded.ReadOptionalConfig(filepath.Join(dir, "tokenizer_config.json"), &c); err != nil {
 		return c, err
 	}
 
 	var model struct {
 		Type string `json:"model_type"`
 	}
-	if err := readJSON(filepath.Join(dir, "config.json"), &model); err != nil {
+	if err := bounded.ReadOptionalConfig(filepath.Join(dir, "config.json"), &model); err != nil {
 		return c, err
 	}
 	c.modelType = model.Type
@@ -85,22 +84,6 @@ func readSPConfig(dir string) (spConfig, error) {
 		return c, fmt.Errorf("%s is not supported without a tokenizer.json; expected added_tokens_decoder in tokenizer_config.json", old)
 	}
 	return c, nil
-}
-
-// readJSON decodes a JSON file into dst. A missing file is not an error, and leaves dst unchanged.
-func readJSON(path string, dst any) error {
-	data, err := bounded.ReadFile(path, bounded.Config)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("%s: %w", path, err)
-	}
-
-	if err := unmarshal(data, dst); err != nil {
-		return fmt.Errorf("%s: %w", path, err)
-	}
-	return nil
 }
 
 // file converts the SentencePiece model to a tokenizer.json, as transformers does for the tokenizer's class.

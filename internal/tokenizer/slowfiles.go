@@ -116,7 +116,7 @@ func slowBPE(dir, class string) (data []byte, err error) {
 	}
 
 	vocab := map[string]int{}
-	if err := readJSON(filepath.Join(dir, bpeVocab), &vocab); err != nil {
+	if err := bounded.ReadOptionalConfig(filepath.Join(dir, bpeVocab), &vocab); err != nil {
 		return nil, err
 	}
 

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+
+	"carillon/internal/bounded"
 )
 
 // EOS returns the id of the end-of-text token, if there is one.
@@ -88,7 +90,7 @@ func (c *config) setStopTokens(t *Tokenizer) error {
 
 	path := filepath.Join(filepath.Dir(c.idsPath), "generation_config.json")
 	var fields map[string]json.RawMessage
-	if err := readJSON(path, &fields); err != nil {
+	if err := bounded.ReadOptionalConfig(path, &fields); err != nil {
 		return err
 	}
 	if fields[key] == nil {

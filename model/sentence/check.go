@@ -1,11 +1,11 @@
 package sentence
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
+	"path/filepath"
 	"slices"
 
+	"carillon/internal/bounded"
 	"carillon/internal/hub"
 	"carillon/nn"
 )
@@ -17,7 +17,7 @@ var knownClasses = []string{"Transformer", "Pooling", "Dense", "Normalize"}
 // that answers yes or no. A model without the files of sentence-transformers passes.
 func CheckClasses(dir string) error {
 	var list []module
-	if err := readJSON(dir, hub.ModulesFile, &list); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := bounded.ReadOptionalConfig(filepath.Join(dir, hub.ModulesFile), &list); err != nil {
 		return err
 	}
 
@@ -51,7 +51,7 @@ func checkPlainPairs(dir string) error {
 		Modalities nn.Fields `json:"modality_config"`
 	}
 	for _, file := range []string{hub.PromptsFile, hub.TransformerFile} {
-		if err := readJSON(dir, file, &options); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := bounded.ReadOptionalConfig(filepath.Join(dir, file), &options); err != nil {
 			return err
 		}
 	}

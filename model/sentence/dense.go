@@ -9,6 +9,7 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/internal/bounded"
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
 	"carillon/job/rng"
@@ -34,7 +35,7 @@ func readDense(dir, subdir string) (Dense, error) {
 	file := subdir + "/config.json"
 
 	var fields nn.Fields
-	if err := readJSON(dir, file, &fields); err != nil {
+	if err := bounded.ReadJSON(filepath.Join(dir, file), bounded.Config, &fields); err != nil {
 		return d, err
 	}
 	if err := fields.Decode(&d); err != nil {

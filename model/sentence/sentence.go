@@ -7,7 +7,6 @@ package sentence
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -87,7 +86,7 @@ func (m *Modules) read(dir string) error {
 
 	var list []module
 	for file, into := range map[string]any{hub.ModulesFile: &list, hub.PromptsFile: m, hub.TransformerFile: m} {
-		if err := readJSON(dir, file, into); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := bounded.ReadOptionalConfig(filepath.Join(dir, file), into); err != nil {
 			return err
 		}
 	}
@@ -133,7 +132,7 @@ func checkOptions(dir string) error {
 	for _, file := range []string{hub.PromptsFile, hub.TransformerFile} {
 		// A read error is ignored here, because the caller reads the same file next, and reports the error then.
 		var options nn.Fields
-		_ = readJSON(dir, file, &options)
+		_ = bounded.ReadJSON(filepath.Join(dir, file), bounded.Config, &options)
 
 		var problems nn.ConfigCheck
 		problems.Keys(options, nn.FieldsOf(Modules{}), otherOptions)
@@ -148,7 +147,7 @@ func checkOptions(dir string) error {
 func HasHead(dir string) bool {
 	// The error is ignored, because most models have no such file.
 	var list []module
-	_ = readJSON(dir, hub.ModulesFile, &list)
+	_ = bounded.ReadJSON(filepath.Join(dir, hub.ModulesFile), bounded.Config, &list)
 	return slices.ContainsFunc(list, func(m module) bool { return m.class() == "Dense" })
 }
 
@@ -168,20 +167,9 @@ func (m *Modules) readModule(dir string, entry module) error {
 	return err
 }
 
-func readJSON(dir, file string, into any) error {
-	text, err := bounded.ReadFile(filepath.Join(dir, filepath.FromSlash(file)), bounded.Config)
-	if err != nil {
-		return err
-	}
-	if err := json.Unmarshal(text, into); err != nil {
-		return fmt.Errorf("%s: %w", file, err)
-	}
-	return nil
-}
-
 func (m *Modules) readPooling(dir, file string) (err error) {
 	var keys map[string]any
-	if err := readJSON(dir, file, &keys); err != nil {
+	if err := bounded.ReadJSON(filepath.Join(dir, file), bounded.Config, &keys); err != nil {
 		return err
 	}
 

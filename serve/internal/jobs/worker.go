@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"carillon"
+	"carillon/internal/wait"
 	"carillon/job"
 	"carillon/run"
 )
@@ -65,7 +66,7 @@ func (w *Worker) Run(ctx context.Context) {
 		j, ok := w.queue.beginAttempt(stop)
 		if !ok {
 			stop(nil)
-			sleep(ctx, w.queue.wake)
+			wait.Sleep(ctx, diskInterval, w.queue.wake) // A full disk may have room again by then.
 			continue
 		}
 
@@ -94,16 +95,6 @@ func (w *Worker) runAttempt(ctx, jobCtx context.Context, j Job) {
 	// Check again, because a client may have paused or cancelled the job while the outcome was being recorded.
 	if errors.Is(context.Cause(jobCtx), errAsked) {
 		stopInCluster()
-	}
-}
-
-// sleep waits for a signal on wake, or for the end of ctx. It waits at most diskInterval, so that the caller can check
-// a full disk again.
-func sleep(ctx context.Context, wake <-chan struct{}) {
-	select {
-	case <-wake:
-	case <-time.After(diskInterval):
-	case <-ctx.Done():
 	}
 }
 
@@ -193,7 +184,7 @@ func (w *Worker) recordOutcome(ctx, jobCtx context.Context, taken Job, failure e
 		if ended {
 			return
 		}
-		sleep(ctx, attempt.deleted)
+		wait.Sleep(ctx, diskInterval, attempt.deleted) // A full disk may have room again by then.
 	}
 }
 
