@@ -121,7 +121,7 @@ func (l lossMeter) measure(ctx context.Context, session *model.Session, o *Outco
 		}
 
 		in, predicted := l.batchOf(row, targetLen)
-		loss, _, err := session.Evaluate(in)
+		loss, _, err := session.Evaluate(in, nil)
 		if err != nil {
 			return fmt.Errorf("%s: %w", o.Example.From, err)
 		}

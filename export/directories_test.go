@@ -109,7 +109,7 @@ func adapted(t *testing.T, base string, spec export.Settings, tensors []safetens
 
 func outputs(s *model.Session, in shard.Batch) ([]float32, error) {
 	if s.Task() == tasks.SeqCls {
-		_, got, err := s.Evaluate(in)
+		_, got, err := s.Evaluate(in, nil)
 		return got, err
 	}
 	return s.Logits(in)

@@ -237,7 +237,7 @@ func logitsWith(t *testing.T, s *model.Session, flat []float32) (logits []float3
 	require(t, err)
 
 	if s.Task().HasHead() {
-		_, logits, err = s.Evaluate(in)
+		_, logits, err = s.Evaluate(in, nil)
 	} else {
 		logits, err = s.Logits(in)
 	}

@@ -97,7 +97,7 @@ func openBatch(t *testing.T, base string) shard.Batch {
 func losses(t *testing.T, s *model.Session, in shard.Batch) (all []float32) {
 	t.Helper()
 	for row := range in.Rows {
-		loss, err := s.Loss(onlyRow(in, row))
+		loss, _, err := s.Loss(onlyRow(in, row), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -241,7 +241,7 @@ func lossAt(t *testing.T, s *model.Session, in shard.Batch, flat []float32, u []
 		t.Fatal(err)
 	}
 
-	loss, err := s.Loss(in)
+	loss, _, err := s.Loss(in, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -161,7 +161,7 @@ func (m *member) Start(b *shard.Batch, dropout rng.Key, _ func() error) (engine.
 }
 
 func (m *member) Evaluate(b *shard.Batch, _ func() error) (engine.Result, error) {
-	loss, err := m.session.Loss(*b)
+	loss, _, err := m.session.Loss(*b, nil)
 	return engine.ResultOf(b, loss), err
 }
 

@@ -165,7 +165,7 @@ func (r row) outputs(t *testing.T, s *model.Session) (got []float32) {
 	case r.compiles():
 		return losses(t, s, r.in)
 	case s.Task() == tasks.SeqCls:
-		_, got, err = s.Evaluate(r.in)
+		_, got, err = s.Evaluate(r.in, nil)
 	default:
 		got, err = s.Logits(r.in)
 	}

@@ -69,7 +69,7 @@ func TestPrefixOfAnAsymmetricT5(t *testing.T) {
 		}
 	}
 
-	loss, err := s.Loss(in)
+	loss, _, err := s.Loss(in, nil)
 	if err != nil || math.Abs(float64(loss)/want.With-1) > lossTolerance {
 		t.Errorf("loss %v, %v; want %v", loss, err, want.With)
 	}

@@ -146,7 +146,7 @@ func TestDriftEqualsPyTorch(t *testing.T) {
 		t.Errorf("the divergence is %v per token, %v; want %v", d.KL/(2*tokens), err, c.KL)
 	}
 
-	if want, _, err := s.Evaluate(text); err != nil || math.Abs(d.Loss/2/float64(want)-1) > 1e-5 {
+	if want, _, err := s.Evaluate(text, nil); err != nil || math.Abs(d.Loss/2/float64(want)-1) > 1e-5 {
 		t.Errorf("the loss is %v, want %v (%v)", d.Loss/2, want, err)
 	}
 }

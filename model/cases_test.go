@@ -140,7 +140,7 @@ func checkOutputs(t *testing.T, s *Session, in shard.Batch, want fixture) {
 	var err error
 	ref := want.floats("logits")
 	if s.task.outputs > 0 {
-		_, got, err = s.Evaluate(in)
+		_, got, err = s.Evaluate(in, nil)
 	} else {
 		got, err = s.Logits(in)
 	}
@@ -172,7 +172,7 @@ func hidePadding(logits []float32, in shard.Batch, vocab int) {
 func checkLosses(t *testing.T, s *Session, in shard.Batch, want fixture) {
 	t.Helper()
 	for r, ref := range want.facts.Losses {
-		loss, err := s.Loss(onlyRow(in, r))
+		loss, _, err := s.Loss(onlyRow(in, r), nil)
 		if err != nil || math.Abs(float64(loss)-ref) > exampleTolerance*ref {
 			t.Errorf("example %d: loss %v (%v), want %v", r, loss, err, ref)
 		}

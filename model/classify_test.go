@@ -62,7 +62,7 @@ func TestLanguageModelGetsAClassifierHead(t *testing.T) {
 
 		in := openFixture(t, "base").batch()
 		in.Targets = []int32{1, 0, nn.IgnoreIndex}
-		if loss, err := s.Loss(in); err != nil || math.Abs(float64(loss)-2*math.Ln2) > 0.3 {
+		if loss, _, err := s.Loss(in, nil); err != nil || math.Abs(float64(loss)-2*math.Ln2) > 0.3 {
 			t.Errorf("%s: loss %v (%v), want about that of guessing, 2·ln 2", method, loss, err)
 		}
 		if sum, err := s.fingerprint(2, []int{16}, 0, 1, 1); err != nil || sum == [32]byte{} {
@@ -84,7 +84,7 @@ func TestClassWeights(t *testing.T) {
 	for r, loss := range openFixture(t, "gpt2-cls/base").facts.Losses {
 		want += float64(weights[in.Targets[r]]) * loss
 	}
-	if loss, err := s.Loss(in); err != nil || math.Abs(float64(loss)-want) > 1e-5*want {
+	if loss, _, err := s.Loss(in, nil); err != nil || math.Abs(float64(loss)-want) > 1e-5*want {
 		t.Errorf("loss %v (%v), want %v", loss, err, want)
 	}
 }
@@ -102,7 +102,7 @@ func TestRegressionLossIsSquared(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	evaluated, outputs, err := s.Evaluate(in)
+	evaluated, outputs, err := s.Evaluate(in, nil)
 	if err != nil || evaluated != loss || len(outputs) != 3 {
 		t.Fatalf("%v: loss %v, evaluated %v, %d outputs", err, loss, evaluated, len(outputs))
 	}
@@ -114,7 +114,7 @@ func TestRegressionLossIsSquared(t *testing.T) {
 	checkHeadDerivative(t, s, in, grad)
 
 	in.Targets[0] = int32(math.Float32bits(float32(math.Inf(1))))
-	if _, err := s.Loss(in); err == nil || !strings.Contains(err.Error(), "row 0 is +Inf") {
+	if _, _, err := s.Loss(in, nil); err == nil || !strings.Contains(err.Error(), "row 0 is +Inf") {
 		t.Errorf("an infinite target: %v", err)
 	}
 }
@@ -131,7 +131,7 @@ func checkHeadDerivative(t *testing.T, s *Session, in shard.Batch, grad []float3
 			t.Fatal(err)
 		}
 
-		loss, err := s.Loss(in)
+		loss, _, err := s.Loss(in, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -210,7 +210,7 @@ func TestClassifiersCannotGenerate(t *testing.T) {
 	in := openFixture(t, "gpt2-cls/base").batch()
 	for _, targets := range [][]int32{{1, 2}, {0, 1, 3}, {0, -1, 2}} {
 		in.Targets = targets
-		if _, err := s.Loss(in); err == nil {
+		if _, _, err := s.Loss(in, nil); err == nil {
 			t.Errorf("targets %v were accepted", targets)
 		}
 	}

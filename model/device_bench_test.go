@@ -80,7 +80,7 @@ func BenchmarkStep(b *testing.B) {
 		update++
 	}
 	graph := func() {
-		if _, err := s.Loss(in); err != nil {
+		if _, _, err := s.Loss(in, nil); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -258,7 +258,7 @@ func TestFlashAttentionIsRefusedWhereItCannotApply(t *testing.T) {
 	}
 
 	s := startTask(t, modelOf(t, be, deepLlama), methods.Full{}, task{name: tasks.CausalLM, bf16: true, flash: true})
-	_, err := s.Loss(shard.Batch{Rows: 2, Len: 2, Tokens: make([]int32, 4), Mask: []int32{1, 0, 0, 1}})
+	_, _, err := s.Loss(shard.Batch{Rows: 2, Len: 2, Tokens: make([]int32, 4), Mask: []int32{1, 0, 0, 1}}, nil)
 	if err == nil || !strings.Contains(err.Error(), "row 1 has padding before token 1") {
 		t.Errorf("error %v, want one about the padding on the left", err)
 	}

@@ -87,7 +87,7 @@ func TestMaskedLMLoss(t *testing.T) {
 			t.Fatalf("%s: %v", name, err)
 		}
 
-		loss, err := s.Loss(maskedBatch)
+		loss, _, err := s.Loss(maskedBatch, nil)
 		want := maskedLoss(logits, maskedBatch.Labels)
 		if err != nil || s.Task() != tasks.MaskedLM || math.Abs(float64(loss)-want) > 1e-5*want {
 			t.Errorf("%s: loss %v of %s, want %v, %v", name, loss, s.Task(), want, err)

@@ -11,6 +11,7 @@ import (
 
 	"carillon/backend"
 	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/shard"
 )
 
@@ -37,61 +38,36 @@ func (s *Session) Gradient(in shard.Batch, dropout rng.Key, grad []float32) (los
 	return loss, b.Close()
 }
 
-// Loss returns the summed loss of a batch like Gradient, but without dropout and NEFTune's noise. It reuses the programs
-// of Gradient, so a session that trains need not compile anything.
-func (s *Session) Loss(in shard.Batch) (loss float32, err error) {
-	return s.LossYielding(in, nil)
-}
-
-// LossYielding works like Loss, but calls yield before each transformer block, so that other work can use the session
-// meanwhile. That work must restore the session's parameters before yield returns. An error from yield ends the pass.
-func (s *Session) LossYielding(in shard.Batch, yield func() error) (loss float32, err error) {
-	b, err := s.forwardWithoutDropout(in, yield)
-	if err != nil {
-		return 0, err
-	}
-
-	loss, err = b.onlyLoss()
-	return loss, errors.Join(err, b.Close())
-}
-
-// LossAndLogits works like LossYielding, and also returns a classifier's logits, [Rows, classes]. Besides the programs
-// of Gradient, it needs only a small one for the head.
-func (s *Session) LossAndLogits(in shard.Batch, yield func() error) (loss float32, logits []float32, err error) {
-	if s.task.outputs == 0 || s.task.name.HasGroups() {
-		return 0, nil, fmt.Errorf("the model's task is %v; expected a classifier", s.task)
-	}
-
-	b, err := s.forwardWithoutDropout(in, yield)
+// Loss returns the summed loss of a batch like Gradient, but without dropout, NEFTune's noise and auxiliary losses. For
+// the task seq_cls it also returns the logits, [Rows, classes]. It reuses the programs of Gradient, so a session that
+// trains compiles at most a small one for the head.
+//
+// yield, if not nil, is called before each transformer block, so that other work can use the session meanwhile. That
+// work must restore the session's parameters before yield returns. An error from yield ends the pass.
+func (s *Session) Loss(in shard.Batch, yield func() error) (loss float32, logits []float32, err error) {
+	b, err := s.openTask(in, rng.Key{}, wholeModel)
 	if err != nil {
 		return 0, nil, err
 	}
 	defer func() { err = errors.Join(err, b.Close()) }()
 
-	outputs, err := b.last(b.dy)
-	if err != nil {
+	b.yield = yield
+	if err := b.runForward(); err != nil {
 		return 0, nil, err
 	}
-	if logits, err = backend.Download[float32](outputs[1]); err != nil {
-		return 0, nil, err
+
+	if s.task.name == tasks.SeqCls {
+		outputs, err := b.last(b.dy)
+		if err != nil {
+			return 0, nil, err
+		}
+		if logits, err = backend.Download[float32](outputs[1]); err != nil {
+			return 0, nil, err
+		}
 	}
 
 	loss, err = b.onlyLoss()
 	return loss, logits, err
-}
-
-// forwardWithoutDropout opens a pass without auxiliary losses, and runs all units but the last. The caller must close it.
-func (s *Session) forwardWithoutDropout(in shard.Batch, yield func() error) (*Backward, error) {
-	b, err := s.openTask(in, rng.Key{}, wholeModel)
-	if err != nil {
-		return nil, err
-	}
-
-	b.yield = yield
-	if err := b.runForward(); err != nil {
-		return nil, errors.Join(err, b.Close())
-	}
-	return b, nil
 }
 
 // onlyLoss runs the gradient program of the last unit, and keeps only the loss.
@@ -106,16 +82,11 @@ func (b *Backward) onlyLoss() (float32, error) {
 	return b.loss, err
 }
 
-// Evaluate returns the same loss as Loss, up to rounding, but uses programs that save no activations.
+// Evaluate works like Loss, up to rounding, but uses programs that save no activations.
 //
 // It also returns the outputs of the head: [Rows, classes] for a classifier, [Rows, Len, classes] for token_cls,
 // and [Rows, 1] for a regression. For these tasks Labels and Targets may be nil, which gives a loss of 0.
-func (s *Session) Evaluate(in shard.Batch) (loss float32, outputs []float32, err error) {
-	return s.EvaluateYielding(in, nil)
-}
-
-// EvaluateYielding works like Evaluate, but calls yield before each block, so that other work can use the session.
-func (s *Session) EvaluateYielding(in shard.Batch, yield func() error) (loss float32, outputs []float32, err error) {
+func (s *Session) Evaluate(in shard.Batch, yield func() error) (loss float32, outputs []float32, err error) {
 	err = s.runBatch(programKey{kind: lossOnly}, in, make([]uint32, in.Rows), func(r *pass) error {
 		r.yield = yield
 		x, err := r.forward()

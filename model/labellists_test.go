@@ -100,7 +100,7 @@ func TestLabelsOutsideTheHeadAreRefused(t *testing.T) {
 		{tasks.TokenCls, []int32{0, 3}, "row 1 is class 3; there are 3 classes"},
 	} {
 		s, in := labelListCase{Model: "gpt2", Task: tt.task, Tokens: []int32{1, 2}, Mask: []int32{1, 1}, Labels: tt.labels}.start(t)
-		if _, err := s.Loss(in); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, _, err := s.Loss(in, nil); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s %v: error %v, want %q", tt.task, tt.labels, err, tt.want)
 		}
 	}

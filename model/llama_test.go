@@ -41,11 +41,11 @@ func TestLlamaClassifiesByTheLastToken(t *testing.T) {
 	right.Targets = []int32{1, 0, 2}
 	left.Targets = []int32{1, 0, 2}
 
-	_, a, err := s.Evaluate(right)
+	_, a, err := s.Evaluate(right, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, b, err := s.Evaluate(left)
+	_, b, err := s.Evaluate(left, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +57,7 @@ func TestLlamaClassifiesByTheLastToken(t *testing.T) {
 	last[right.Len-1] = (last[right.Len-1] + 1) % 256 // the first row is full, the others end in padding
 	last[2*right.Len-1]++
 	right.Tokens = last
-	_, c, err := s.Evaluate(right)
+	_, c, err := s.Evaluate(right, nil)
 	if err != nil || slices.Equal(a[:3], c[:3]) || !slices.Equal(a[3:], c[3:]) {
 		t.Errorf("outputs %v (%v) with another last token in the first row and other padding in the second, before %v", c, err, a)
 	}

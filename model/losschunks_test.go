@@ -31,7 +31,7 @@ func TestLossInParts(t *testing.T) {
 				if losses[i][0], err = s.Gradient(in, rng.Key{}, gradients[i]); err != nil {
 					t.Fatal(err)
 				}
-				if losses[i][1], _, err = s.Evaluate(in); err != nil {
+				if losses[i][1], _, err = s.Evaluate(in, nil); err != nil {
 					t.Fatal(err)
 				}
 			}

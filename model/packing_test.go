@@ -97,7 +97,7 @@ func TestSegmentsDoNotSeeEachOther(t *testing.T) {
 func TestWithoutPackingSegmentsAreOneText(t *testing.T) {
 	s := startSession(t, openModel(t, backendtest.Go(t), "gpt2"), methods.Full{})
 	in := openFixture(t, "base").batch()
-	loss, err := s.Loss(in)
+	loss, _, err := s.Loss(in, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +107,7 @@ func TestWithoutPackingSegmentsAreOneText(t *testing.T) {
 			in.Mask[i] = 2
 		}
 	}
-	if pair, err := s.Loss(in); err != nil || pair != loss {
+	if pair, _, err := s.Loss(in, nil); err != nil || pair != loss {
 		t.Errorf("loss %v as pairs (%v), want %v", pair, err, loss)
 	}
 }
@@ -121,7 +121,7 @@ func TestFirstTokenOfASegmentHasNoLoss(t *testing.T) {
 	losses := map[int32]float32{in.Tokens[first]: 0, nn.IgnoreIndex: 0}
 	for label := range losses {
 		in.Labels[first] = label
-		loss, err := s.Loss(in)
+		loss, _, err := s.Loss(in, nil)
 		if err != nil || loss == 0 || math.IsNaN(float64(loss)) {
 			t.Fatalf("loss %v, %v", loss, err)
 		}
@@ -136,7 +136,7 @@ func TestFirstTokenOfASegmentHasNoLoss(t *testing.T) {
 func TestSegmentsOutOfOrderAreRefused(t *testing.T) {
 	s := startTask(t, openModel(t, backendtest.Go(t), "gpt2"), methods.Full{}, packedTask)
 	for _, segments := range [][]int32{{1, 2, 1}, {2, 0, 1}, {1, -1, 1}} {
-		_, err := s.Loss(shard.Batch{Rows: 1, Len: 3, Tokens: []int32{5, 6, 7}, Mask: segments})
+		_, _, err := s.Loss(shard.Batch{Rows: 1, Len: 3, Tokens: []int32{5, 6, 7}, Mask: segments}, nil)
 		if err == nil || !strings.Contains(err.Error(), "comes after segment") {
 			t.Errorf("segments %v: %v", segments, err)
 		}

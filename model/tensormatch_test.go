@@ -177,7 +177,7 @@ func TestDecoderBatches(t *testing.T) {
 	} {
 		in := good
 		change(&in)
-		if _, err := s.Loss(in); err == nil || !strings.Contains(err.Error(), want) {
+		if _, _, err := s.Loss(in, nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}

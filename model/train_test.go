@@ -71,7 +71,7 @@ func trainFive(t *testing.T, s *Session, in shard.Batch, want fixture) []float32
 	if err := s.Upload(w); err != nil {
 		t.Fatal(err)
 	}
-	loss, err := s.Loss(in)
+	loss, _, err := s.Loss(in, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,7 +105,7 @@ func TestGradientsRepeatBitForBit(t *testing.T) {
 			t.Error("another dropout key gives the same gradient")
 		}
 
-		loss, err := s.Loss(in)
+		loss, _, err := s.Loss(in, nil)
 		if err != nil || math.Abs(float64(loss)-162.679270) > 1e-3 {
 			t.Errorf("loss without dropout %v, %v; want 162.679", loss, err)
 		}
@@ -177,7 +177,7 @@ func TestNoiseChangesOnlyGradients(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if evaluated, err = s.Loss(in); err != nil {
+		if evaluated, _, err = s.Loss(in, nil); err != nil {
 			t.Fatal(err)
 		}
 		return training, evaluated
@@ -196,12 +196,12 @@ func TestNoiseChangesOnlyGradients(t *testing.T) {
 func TestEvaluateGivesTheLoss(t *testing.T) {
 	s := startSession(t, openModel(t, backendtest.Go(t), "gpt2"), methods.Full{})
 	in := openFixture(t, "base").batch()
-	want, err := s.Loss(in)
+	want, _, err := s.Loss(in, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	got, outputs, err := s.Evaluate(in)
+	got, outputs, err := s.Evaluate(in, nil)
 	if err != nil || outputs != nil || math.Abs(float64(got-want)) > 1e-5*float64(want) {
 		t.Errorf("%v: loss %v with %d outputs, want %v", err, got, len(outputs), want)
 	}

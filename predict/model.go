@@ -73,7 +73,7 @@ func (m *Model) use(network *infer.Model) {
 			return nil, err
 		}
 
-		_, outputs, err := session.EvaluateYielding(in, func() error {
+		_, outputs, err := session.Evaluate(in, func() error {
 			if err := yield(); err != nil {
 				return err
 			}

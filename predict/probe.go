@@ -188,7 +188,7 @@ func (p Prober) losses(ctx context.Context) (losses [][]float64, err error) {
 	}
 
 	for _, row := range rows {
-		loss, _, err := session.Evaluate(Pad(m, row, length, length))
+		loss, _, err := session.Evaluate(Pad(m, row, length, length), nil)
 		if err != nil {
 			return nil, err
 		}

@@ -114,7 +114,7 @@ func (d *device) Evaluate(b *shard.Batch, yield func() error) (engine.Result, er
 		return d.evaluateClassifier(b, yield)
 	}
 	if d.set.objective == nil {
-		loss, err := d.session.LossYielding(*b, yield)
+		loss, _, err := d.session.Loss(*b, yield)
 		return engine.ResultOf(b, loss), err
 	}
 
@@ -129,7 +129,7 @@ func (d *device) Evaluate(b *shard.Batch, yield func() error) (engine.Result, er
 // evaluateClassifier counts the correct predictions besides the loss. The loss alone misleads, because it rises as a
 // classifier grows confident, while its accuracy still improves.
 func (d *device) evaluateClassifier(b *shard.Batch, yield func() error) (engine.Result, error) {
-	loss, logits, err := d.session.LossAndLogits(*b, yield)
+	loss, logits, err := d.session.Loss(*b, yield)
 	if err != nil {
 		return engine.Result{}, err
 	}

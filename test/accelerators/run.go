@@ -68,7 +68,7 @@ func (r *run) measure(words []string) (result, error) {
 	}
 
 	if slices.Contains(words, "eval") {
-		if _, _, err := r.session.Evaluate(r.input()); err != nil {
+		if _, _, err := r.session.Evaluate(r.input(), nil); err != nil {
 			return res, err
 		}
 	}
