@@ -14,7 +14,7 @@ import (
 
 // children maps the first argument of each child process to the function that the process runs.
 var children = map[string]func(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error{
-	"trainer":    node.Command,        // a training node
+	node.Verb:    node.Command,        // a training node
 	"voter":      coordinator.Command, // a coordinator of a local run
 	isolate.Verb: isolate.Command,     // the process of a Worker
 	"probe":      probeBackend,        // a test of a compute backend

@@ -14,8 +14,8 @@ import (
 	"carillon/backend"
 	"carillon/cluster/api"
 	"carillon/cluster/node"
+	"carillon/cluster/pki"
 	"carillon/internal/subprocess"
-	"carillon/job"
 	"carillon/run"
 )
 
@@ -24,7 +24,7 @@ type fleet struct {
 	t            *training
 	local        Local
 	program      string
-	nodeFlags    []string
+	setup        nodeSetup
 	peers        []string // "NAME=RAFT_ADDRESS=NATS_ADDRESS" of each coordinator
 	natsURLs     []string // the URL of each coordinator's NATS server
 	coordinators []*process
@@ -32,7 +32,7 @@ type fleet struct {
 	lastRunning  time.Time // when supervise last saw a running node
 }
 
-func newFleet(t *training, l Local, nodeFlags []string) (*fleet, error) {
+func newFleet(t *training, l Local, setup nodeSetup) (*fleet, error) {
 	program, err := subprocess.Self()
 	if err != nil {
 		return nil, err
@@ -42,7 +42,7 @@ func newFleet(t *training, l Local, nodeFlags []string) (*fleet, error) {
 		return nil, err
 	}
 
-	f := &fleet{t: t, local: l, program: program, nodeFlags: nodeFlags}
+	f := &fleet{t: t, local: l, program: program, setup: setup}
 	for i := range len(ports) / 2 {
 		raftAddr := ports[2*i]
 		natsAddr := ports[2*i+1]
@@ -84,20 +84,20 @@ func (f *fleet) startCoordinator(i int) (*process, error) {
 }
 
 func (f *fleet) startNode(name string) (*process, error) {
-	args := []string{
-		"--job", string(f.t.run.Job), "--name", name,
-		"--coordinators", strings.Join(f.natsURLs, ","), "--cache", filepath.Join(f.t.run.Dir, "cache"),
+	cfg := node.Config{
+		Job:           f.t.run.Job,
+		Name:          name,
+		Coordinators:  f.natsURLs,
+		Cache:         f.t.run.Path("cache"),
+		Recompute:     f.setup.recompute,
+		AllowPrograms: f.t.spec.RunsPrograms(), // The job's grader scripts run on the user's own machine.
+		Drills:        f.local.Drills,
 	}
-	for _, d := range f.local.Drills {
-		if d.Target != job.DrillCoordinator {
-			args = append(args, "--drill", d.String())
-		}
-	}
-	return f.startChild(name, backend.MallocEnv(), "trainer", append(args, f.nodeFlags...)...)
+	return f.startChild(name, backend.MallocEnv(), cfg.Args(f.setup.backend, pki.Files{})...)
 }
 
-func (f *fleet) startChild(name string, env []string, verb string, args ...string) (*process, error) {
-	return startProcess(name, append([]string{f.program, verb}, args...), env, f.t.run.Path(run.LogDir))
+func (f *fleet) startChild(name string, env []string, args ...string) (*process, error) {
+	return startProcess(name, append([]string{f.program}, args...), env, f.t.run.Path(run.LogDir))
 }
 
 // A process is killed if it has not stopped within its timeout.

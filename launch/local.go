@@ -9,7 +9,6 @@ import (
 
 	"carillon/backend"
 	"carillon/cluster/client"
-	"carillon/cluster/node"
 	"carillon/internal/hostmemory"
 	"carillon/job"
 	"carillon/objstore/open"
@@ -43,11 +42,11 @@ func (l Local) train(ctx context.Context, t *training) error {
 		return l.fit(ctx, t)
 	}
 
-	flags, err := l.check(ctx, t)
+	setup, err := l.check(ctx, t)
 	if err != nil {
 		return err
 	}
-	f, err := newFleet(t, l, flags)
+	f, err := newFleet(t, l, setup)
 	if err != nil {
 		return err
 	}
@@ -104,17 +103,23 @@ func (l Local) trainOn(ctx context.Context, t *training, f *fleet) error {
 	return mon.export(ctx)
 }
 
+// nodeSetup says how the nodes on this machine compute.
+type nodeSetup struct {
+	backend   backend.Choice
+	recompute bool // whether they need gradient checkpointing to fit, although the recipe does not set it
+}
+
 // check rejects an invalid job before anything is written or started. It records the chosen backend in the run,
-// and returns the command-line flags for the node processes.
-func (l Local) check(ctx context.Context, t *training) (flags []string, err error) {
+// and returns the setup of the node processes.
+func (l Local) check(ctx context.Context, t *training) (setup nodeSetup, err error) {
 	if n := l.coordinators(); n != 1 && n != 3 {
-		return nil, job.BadInput(fmt.Errorf("%d coordinators; expected 1 or 3", n))
+		return setup, job.BadInput(fmt.Errorf("%d coordinators; expected 1 or 3", n))
 	}
 	if err := t.spec.CheckNodes(); err != nil {
-		return nil, job.BadInput(err)
+		return setup, job.BadInput(err)
 	}
 	if err := checkDrills(t.spec.Batching, t.spec.Placement, l.Drills); err != nil {
-		return nil, job.BadInput(err)
+		return setup, job.BadInput(err)
 	}
 
 	if spare := t.spec.Nodes - t.spec.Lanes; spare > 0 {
@@ -122,18 +127,18 @@ func (l Local) check(ctx context.Context, t *training) (flags []string, err erro
 			"to train on all, %s", t.spec.Nodes, t.spec.Lanes, spare, t.spec.LanesAdvice(t.spec.Nodes)))
 	}
 
-	predicted, flags, err := l.predict(ctx, t.env, t.plan)
+	predicted, setup, err := l.predict(ctx, t.env, t.plan)
 	t.run.Origin.Backend = predicted.Platform
 	if _, tooLarge := errors.AsType[*memory.TooLargeError](err); !tooLarge {
-		return flags, err
+		return setup, err
 	}
 
 	t.env.Note(predicted.Table())
 	if l.Force {
 		t.env.Note("started anyway: " + err.Error())
-		return flags, nil
+		return setup, nil
 	}
-	return nil, err
+	return setup, err
 }
 
 // PredictMemory returns the memory that a plan needs. If Train would reject the plan as too large, it also returns
@@ -146,9 +151,9 @@ func (l Local) PredictMemory(ctx context.Context, env run.Env, p *plan.Plan) (me
 	return prediction, err
 }
 
-// predict chooses one backend for all nodes, predicts their memory, and returns their command-line flags. If the
-// error is a *memory.TooLargeError, the prediction and the flags are still valid, so that Force can start the job anyway.
-func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ memory.Prediction, flags []string, err error) {
+// predict chooses one backend for all nodes, predicts their memory, and returns their setup. If the
+// error is a *memory.TooLargeError, the prediction and the setup are still valid, so that Force can start the job anyway.
+func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ memory.Prediction, setup nodeSetup, err error) {
 	j := memory.NewPlan(p.Spec, p.Base)
 	j.Coordinators = l.coordinators()
 	j.Drills = l.Drills
@@ -156,13 +161,13 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ memory
 
 	choice, err := chooseBackend(ctx, env, j)
 	if err != nil {
-		return memory.Prediction{}, nil, err
+		return memory.Prediction{}, setup, err
 	}
 	j.Kind = choice.Kind
 	j.Devices = len(choice.Devices)
 	j.DeviceMemory = choice.Memory
 	if j, err = j.OnBackend(); err != nil {
-		return memory.Prediction{}, nil, err
+		return memory.Prediction{}, setup, err
 	}
 
 	if choice.HasBF16() {
@@ -190,15 +195,10 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ memory
 		choice.Memory = poolFor(prediction, choice.Memory)
 	}
 
-	flags = choice.Flags()
-	if p.Spec.RunsPrograms() {
-		// Grader scripts are allowed, because they run on the user's own machine.
-		flags = append(flags, "--"+node.AllowProgramsFlag)
-	}
-	if fitted.GradientCheckpointing && !p.Spec.GradientCheckpointing {
+	setup = nodeSetup{backend: choice, recompute: fitted.GradientCheckpointing && !p.Spec.GradientCheckpointing}
+	if setup.recompute {
 		env.Note("this machine has too little memory to keep all activations for the backward pass: " +
 			"nodes recompute them, which is slower and gives the same result")
-		flags = append(flags, "--"+node.RecomputeFlag)
 	}
-	return prediction, flags, fitErr
+	return prediction, setup, fitErr
 }

@@ -72,9 +72,6 @@ func (a *agent) startNode(s NodeStart, spec job.Spec) (*subprocess.Process, erro
 	if err != nil {
 		return nil, err
 	}
-	if a.cfg.AllowPrograms {
-		args = append(args, "--"+node.AllowProgramsFlag)
-	}
 
 	command := slices.Concat(a.cfg.Command, args)
 	env := append(backend.MallocEnv(), d.Env...)
@@ -91,48 +88,37 @@ func (a *agent) backendOptions(d Device) backend.Options {
 	return opts
 }
 
-// addressArgs returns the flags that say where others reach a device's node.
-func (a *agent) addressArgs(i int) (args []string, err error) {
-	if a.cfg.ViaHub {
-		return []string{"--hub"}, nil
+// nodeArgs returns a node's subcommand and flags. Each restart lists a different coordinator first, so that one
+// faulty coordinator cannot make the node exit again and again.
+func (a *agent) nodeArgs(s NodeStart, c backend.Choice) (_ []string, err error) {
+	cfg := node.Config{
+		Job:           s.Job.ID,
+		Name:          s.Name,
+		Coordinators:  rotated(a.coordinators(), s.Attempt),
+		ViaHub:        a.cfg.ViaHub,
+		Identity:      a.identity,
+		Cache:         filepath.Join(a.cfg.Dir, "cache"),
+		AllowPrograms: a.cfg.AllowPrograms,
+	}
+	if c.Kind == backend.CPU && len(a.cfg.Devices) > 1 {
+		cfg.Weights = filepath.Join(a.cfg.Dir, "weights")
 	}
 
-	listen := a.cfg.Listen
-	if !strings.HasSuffix(listen, ":0") {
-		if listen, err = wire.OffsetPort(listen, i); err != nil {
+	if !cfg.ViaHub {
+		cfg.Advertise = a.cfg.Advertise
+		if cfg.Listen, err = a.listenAddress(s.Device); err != nil {
 			return nil, err
 		}
 	}
-
-	args = []string{"--listen", listen}
-	if a.cfg.Advertise != "" {
-		args = append(args, "--advertise", a.cfg.Advertise)
-	}
-	return args, nil
+	return cfg.Args(c, a.certFiles()), nil
 }
 
-// nodeArgs returns a node's subcommand and flags. Each restart lists a different coordinator first, so that one
-// faulty coordinator cannot make the node exit again and again.
-func (a *agent) nodeArgs(s NodeStart, c backend.Choice) ([]string, error) {
-	address, err := a.addressArgs(s.Device)
-	if err != nil {
-		return nil, err
+// listenAddress returns the address of a device's node. Each device has its own port.
+func (a *agent) listenAddress(device int) (string, error) {
+	if strings.HasSuffix(a.cfg.Listen, ":0") {
+		return a.cfg.Listen, nil
 	}
-
-	coordinators := strings.Join(rotated(a.coordinators(), s.Attempt), ",")
-	cache := filepath.Join(a.cfg.Dir, "cache")
-	args := []string{"trainer", "--job", string(s.Job.ID), "--name", s.Name, "--coordinators", coordinators, "--cache", cache}
-	args = slices.Concat(args, c.Flags(), address)
-
-	if a.identity != nil {
-		f := a.certFiles()
-		revoked := strings.Join(a.identity.RevokedNames(), ",")
-		args = append(args, "--tls-ca", f.CA, "--tls-cert", f.Cert, "--tls-key", f.Key, "--revoked", revoked)
-	}
-	if c.Kind == backend.CPU && len(a.cfg.Devices) > 1 {
-		args = append(args, "--weights", filepath.Join(a.cfg.Dir, "weights"))
-	}
-	return args, nil
+	return wire.OffsetPort(a.cfg.Listen, device)
 }
 
 // rotated returns list, rotated so that it begins with element n.

@@ -18,11 +18,53 @@ import (
 	"carillon/job"
 )
 
-// RecomputeFlag names the flag that turns on gradient checkpointing on the CPU.
-const RecomputeFlag = "recompute"
-
 // AllowProgramsFlag names the flag that lets a node run a job's grader programs.
 const AllowProgramsFlag = "allow-grader-programs"
+
+// Verb is the subcommand that starts a node's process.
+const Verb = "trainer"
+
+// Args returns the subcommand and the flags that start a node with this configuration, for Command. The node opens
+// the backend that its parent has chosen and tested. certs are the files of cfg.Identity, if there is one.
+func (cfg Config) Args(choice backend.Choice, certs pki.Files) []string {
+	args := []string{Verb}
+	set := func(name, value string) {
+		if value != "" {
+			args = append(args, "--"+name, value)
+		}
+	}
+	enable := func(name string, on bool) {
+		if on {
+			args = append(args, "--"+name)
+		}
+	}
+
+	set("job", string(cfg.Job))
+	set("name", cfg.Name)
+	set("coordinators", strings.Join(cfg.Coordinators, ","))
+	set("listen", cfg.Listen)
+	set("advertise", cfg.Advertise)
+	enable("hub", cfg.ViaHub)
+
+	if cfg.Identity != nil {
+		set("tls-ca", certs.CA)
+		set("tls-cert", certs.Cert)
+		set("tls-key", certs.Key)
+		set("revoked", strings.Join(cfg.Identity.RevokedNames(), ","))
+	}
+
+	set("cache", cfg.Cache)
+	set("weights", cfg.Weights)
+	enable("recompute", cfg.Recompute)
+	enable(AllowProgramsFlag, cfg.AllowPrograms)
+
+	for _, d := range cfg.Drills {
+		if d.Target != job.DrillCoordinator {
+			set("drill", d.String())
+		}
+	}
+	return append(args, choice.Flags()...)
+}
 
 // Command runs a node with the given flags until the job has ended. It also returns when stdin closes, which means
 // that the parent process has died. When ctx ends, the node leaves the job gracefully. It logs to stderr.
@@ -47,7 +89,7 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	flags.StringVar(&cfg.Cache, "cache", "", "directory for datasets and models downloaded from the store")
 	flags.StringVar(&cfg.Weights, "weights", "",
 		"directory for base weights that all nodes of this machine share, on the CPU (default: each has its own copy)")
-	flags.BoolVar(&cfg.Recompute, RecomputeFlag, false,
+	flags.BoolVar(&cfg.Recompute, "recompute", false,
 		"on the CPU: recompute activations in the backward pass; uses less memory and gives identical results")
 	flags.BoolVar(&cfg.AllowPrograms, AllowProgramsFlag, false, "run the scripts that a job names as graders")
 
