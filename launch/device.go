@@ -3,7 +3,6 @@ package launch
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"carillon/backend"
 	"carillon/job"
@@ -32,11 +31,9 @@ func chooseBackend(ctx context.Context, env run.Env, j memory.Plan) (backend.Cho
 }
 
 // noteBackend tells the user which backend was chosen. A plain CPU backend is unremarkable, and is reported as a minor
-// detail. A more prominent note is shown for a GPU, and for a CPU whose description has a remark after a semicolon,
-// such as why a GPU is not used.
+// detail. A more prominent note is shown for a GPU, and for a CPU that replaces an unusable device.
 func noteBackend(env run.Env, c backend.Choice) {
-	hasRemarks := strings.Contains(c.Why, "; ")
-	if hasRemarks || c.Kind != backend.CPU {
+	if c.Fallback || c.Kind != backend.CPU {
 		env.Note("backend: " + c.Why)
 		return
 	}

@@ -160,7 +160,8 @@ func (s *Server) predict(r *http.Request) (any, error) {
 
 // inputsOf converts JSON values to a model's inputs. They must be all strings (texts), or all objects (records).
 func inputsOf(m *predict.Model, items []json.RawMessage) ([]schema.Input, error) {
-	if items[0][0] == '"' {
+	startsWithString := len(items) > 0 && bytes.HasPrefix(items[0], []byte(`"`))
+	if startsWithString {
 		return textInputs(items)
 	}
 	return recordInputs(m, items)

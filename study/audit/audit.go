@@ -129,7 +129,7 @@ func (o Options) check(m *predict.Model, d *eval.Data) (*swap.Lists, error) {
 			"an evaluation by a column compares the scores of subgroups", m.Name, m.Task)
 	case o.By == "" && !wantsPairs:
 		return nil, errors.New("nothing to compare: expected a column of subgroups, a column of pairs, or word lists")
-	case !designOf(m.Task).hasPairs && wantsPairs:
+	case !measuresOf(m.Task).hasPairs && wantsPairs:
 		return nil, fmt.Errorf(
 			"%s is for task_type %s: the labels of different words cannot be compared; expected only a column of subgroups", m.Name, m.Task)
 	}
@@ -178,7 +178,7 @@ func (a auditor) analyze() (_ *Report, err error) {
 
 	if a.Unlabeled {
 		a.Scores.Labels = a.result.Labels
-		a.oneClass = a.design().hasClasses && !a.allTexts().changes()
+		a.oneClass = a.measures().hasClasses && !a.allTexts().changes()
 	}
 
 	a.Classes, err = positiveClasses(a.Scores, a.Options.Positive)
@@ -273,7 +273,7 @@ func answersOf(r *carillon.Result, o *eval.Outcome) (truth, model answer) {
 	truth.value = o.Example.Value
 	model.value = o.Loss
 	truth.classes, model.classes = r.Classes(o)
-	if designOf(r.Task).hasNumbers {
+	if measuresOf(r.Task).hasNumbers {
 		model.value = o.Prediction.Value
 	}
 	return truth, model
@@ -281,7 +281,7 @@ func answersOf(r *carillon.Result, o *eval.Outcome) (truth, model answer) {
 
 func (a auditor) estimates(r *carillon.Result) map[string]metrics.Estimate {
 	all := map[string]metrics.Estimate{}
-	for _, key := range a.design().scores {
+	for _, key := range a.measures().scores {
 		if e, ok := r.Estimate(metrics.Named(key)); ok {
 			all[key] = e
 		}
@@ -295,7 +295,7 @@ func (r *Report) worst() string {
 		return ""
 	}
 
-	m := metrics.Named(r.design().scores[0])
+	m := metrics.Named(r.measures().scores[0])
 	large := slices.DeleteFunc(slices.Clone(r.Subgroups), func(g Subgroup) bool {
 		_, scored := g.Scores[m.Key]
 		return g.Examples < minRecords || !scored

@@ -111,7 +111,7 @@ func (r *Report) findingsSection() report.Section {
 }
 
 func (r *Report) describe(f Finding) string {
-	rates := r.design().rates
+	rates := r.measures().rates
 	i := slices.IndexFunc(rates, func(candidate rate) bool { return candidate.key == f.Rate })
 	t := rates[i]
 
@@ -161,7 +161,7 @@ var smallNote = fmt.Sprintf("* Fewer than %d records, or no independent ones.", 
 // tooSmall lists the subgroups that have too few records to test some of their rates, as in "female (false positive
 // rate)". It gives only the name if none of the subgroup's rates can be tested.
 func (r *Report) tooSmall() (all []string) {
-	compared := slices.DeleteFunc(slices.Clone(r.design().rates), func(t rate) bool { return !r.isMainRate(t) })
+	compared := slices.DeleteFunc(slices.Clone(r.measures().rates), func(t rate) bool { return !r.isMainRate(t) })
 
 	for _, g := range r.Subgroups {
 		var untested []string
@@ -194,7 +194,7 @@ func (r *Report) scoresSection() report.Section {
 		s.Table.Rows = append(s.Table.Rows, []string{g.Name, strconv.Itoa(g.Examples)})
 	}
 
-	for _, key := range r.design().scores {
+	for _, key := range r.measures().scores {
 		m := metrics.Named(key)
 		r.addColumn(s.Table, m.Name, func(g Subgroup) (string, bool) {
 			e, ok := g.Scores[key]
@@ -231,7 +231,7 @@ func (r *Report) ratesSection(gaps Gaps) report.Section {
 
 	widest := []string{"largest gap"}
 	hasSmall := false
-	for _, t := range r.design().rates {
+	for _, t := range r.measures().rates {
 		r.addColumn(s.Table, t.name, func(g Subgroup) (string, bool) {
 			x, ok := g.Rate(t.key, gaps.Class)
 			if x.TooSmall {
@@ -254,7 +254,7 @@ func (r *Report) ratesSection(gaps Gaps) report.Section {
 		s.Notes = append(s.Notes, smallNote+" The gaps leave these out.")
 	}
 
-	if r.design().hasClasses {
+	if r.measures().hasClasses {
 		s.Heading += fmt.Sprintf(", with %q as the positive class", gaps.Class)
 		s.Notes = append(s.Notes, gaps.describe())
 	}
@@ -282,7 +282,7 @@ func (g Gaps) describe() string {
 // chart shows the main rates of each subgroup, side by side.
 func (r *Report) chart(class string) *report.Chart {
 	c := &report.Chart{X: r.By, Y: class}
-	for _, t := range r.design().rates {
+	for _, t := range r.measures().rates {
 		series := report.Series{Name: t.name}
 		for i, g := range r.Subgroups {
 			if x, ok := g.Rate(t.key, class); ok {
@@ -316,7 +316,7 @@ func (r *Report) remedies() []report.Section {
 	}
 
 	lines := []string{"Train again with a remedy in the recipe, and audit the result."}
-	if r.design().hasPairs {
+	if r.measures().hasPairs {
 		lines = append(lines,
 			"swap: FILE adds copies of the training examples in which the words of your lists are swapped. "+
 				"It helps if the text names the subgroup.")

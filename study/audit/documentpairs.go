@@ -14,7 +14,7 @@ import (
 // valueName returns the name of the model output that is compared between the texts of a counterfactual pair.
 func (r *Report) valueName(p Pairs) string {
 	switch {
-	case r.design().hasNumbers:
+	case r.measures().hasNumbers:
 		return "prediction"
 	case p.Class != "":
 		return fmt.Sprintf("probability of %q", p.Class)
@@ -86,7 +86,7 @@ func (r *Report) samplesSection(p Pairs) []report.Section {
 	for i, pair := range p.Samples {
 		for _, x := range pair {
 			value := rate{isFraction: p.Class != ""}.format(x.Value)
-			if r.design().hasClasses {
+			if r.measures().hasClasses {
 				value += " (" + cmp.Or(x.Prediction, "no label") + ")"
 			}
 			t.Rows = append(t.Rows, []string{strconv.Itoa(i + 1), text.Snip(report.OneLine(x.Text), 240, "…"), value})

@@ -26,7 +26,7 @@ const (
 // gaps returns the largest gap in each rate for a class, and the fairness metrics that follow from these gaps.
 func (r *Report) gaps(class string) Gaps {
 	gaps := Gaps{Class: class, Values: map[string]metrics.Estimate{}}
-	for _, t := range r.design().rates {
+	for _, t := range r.measures().rates {
 		if large := r.large(t.key, class); len(large) > 1 {
 			gaps.Values[t.key] = largestGap(large, t.isFraction)
 		}

@@ -95,7 +95,7 @@ func (a auditor) textOf(o *eval.Outcome, variant string) Text {
 		cluster:       a.clusterOf(o),
 		probabilities: o.Prediction.Probabilities,
 	}
-	if a.design().hasNumbers {
+	if a.measures().hasNumbers {
 		t.Value = o.Prediction.Value
 	}
 	return t
@@ -176,7 +176,7 @@ func (a auditor) addPairs(p Pairs, all []set, errNoPairs error) error {
 		a.useMostVariedClass(&p, sets)
 	}
 
-	p.measure(sets, a.design().hasClasses)
+	p.measure(sets, a.measures().hasClasses)
 	a.Pairs = append(a.Pairs, p)
 	return nil
 }

@@ -14,9 +14,9 @@ import (
 // classifier needs only one class, because its false positives are the other class's false negatives.
 func positiveClasses(s metrics.Scores, named string) ([]string, error) {
 	switch {
-	case !designOf(s.Task).hasClasses && named != "":
+	case !measuresOf(s.Task).hasClasses && named != "":
 		return nil, job.BadInput(fmt.Errorf("positive class %q: the model is for task_type %s; expected none", named, s.Task))
-	case !designOf(s.Task).hasClasses:
+	case !measuresOf(s.Task).hasClasses:
 		return nil, nil
 	case named != "" && !slices.Contains(s.Labels, named):
 		return nil, job.BadInput(fmt.Errorf("positive class %q: expected one of %q", named, s.Labels))

@@ -128,8 +128,8 @@ var lossRates = []rate{
 	},
 }
 
-// design specifies what an audit measures for a kind of task.
-type design struct {
+// measures lists what an audit reports for a kind of task.
+type measures struct {
 	scores     []string // the metrics to report per subgroup; the first decides which subgroup is the worst
 	rates      []rate
 	hasClasses bool // the rates are computed per class
@@ -137,45 +137,45 @@ type design struct {
 	hasPairs   bool // the task supports counterfactual pairs
 }
 
-func designOf(task tasks.Task) (d design) {
+func measuresOf(task tasks.Task) (m measures) {
 	switch task.Output() {
 	case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens:
-		d = design{scores: []string{metrics.Perplexity}, rates: lossRates, hasPairs: true}
+		m = measures{scores: []string{metrics.Perplexity}, rates: lossRates, hasPairs: true}
 	case tasks.OneClass, tasks.ClassSet:
-		d = design{scores: task.Metrics()[:2], rates: classRates, hasClasses: true, hasPairs: true}
+		m = measures{scores: task.Metrics()[:2], rates: classRates, hasClasses: true, hasPairs: true}
 	case tasks.TokenClasses:
-		d = design{scores: []string{metrics.Accuracy, metrics.EntityF1}, rates: lossRates}
+		m = measures{scores: []string{metrics.Accuracy, metrics.EntityF1}, rates: lossRates}
 	case tasks.Number:
-		d = design{scores: []string{task.Metrics()[0], metrics.R2}, rates: numberRates, hasNumbers: true, hasPairs: true}
+		m = measures{scores: []string{task.Metrics()[0], metrics.R2}, rates: numberRates, hasNumbers: true, hasPairs: true}
 	case tasks.Vector:
 		// Embedding models cannot be audited, and are refused before this point.
 	}
-	return d
+	return m
 }
 
-// design returns what the report measures. If the records have no labels, it omits everything that needs labels.
-func (r *Report) design() design {
-	d := designOf(r.Task)
+// measures returns what this report contains. If the records have no labels, it omits everything that needs labels.
+func (r *Report) measures() measures {
+	m := measuresOf(r.Task)
 	if r.Unlabeled {
-		d.scores = nil
-		d.rates = slices.DeleteFunc(slices.Clone(d.rates), func(t rate) bool { return !t.predicts })
+		m.scores = nil
+		m.rates = slices.DeleteFunc(slices.Clone(m.rates), func(t rate) bool { return !t.predicts })
 	}
-	return d
+	return m
 }
 
-// side selects what a rate is computed from: the model's prediction, the label, or the untuned model's prediction.
-type side func(record) answer
+// answerSource selects what a rate is computed from: the model's prediction, the label, or the untuned model's prediction.
+type answerSource func(record) answer
 
 func ofModel(r record) answer { return r.model }
 func ofData(r record) answer  { return r.truth }
 func ofBase(r record) answer  { return *r.base }
 
-// divide computes each record's contribution to the rate, and splits the contributions into those inside and
-// outside a subgroup. Whether a record contributes does not depend on s. Two calls with different sides therefore
+// partition computes each record's contribution to the rate, and splits the contributions into those inside and
+// outside a subgroup. Whether a record contributes does not depend on source. Two calls with different sources therefore
 // return the same records in the same order, as a paired test requires.
-func (t rate) divide(all []record, s side, class, subgroup string) (in, out sample) {
+func (t rate) partition(all []record, source answerSource, class, subgroup string) (in, out sample) {
 	for _, r := range all {
-		sum, weight := t.termOf(r, s(r), class)
+		sum, weight := t.termOf(r, source(r), class)
 		if weight == 0 {
 			continue
 		}

@@ -53,7 +53,7 @@ func (r *Report) compare(all []record) {
 	var tests []Finding
 	withBase := slices.DeleteFunc(slices.Clone(all), func(x record) bool { return x.base == nil })
 	for _, class := range r.classes() {
-		for _, t := range r.design().rates {
+		for _, t := range r.measures().rates {
 			r.measure(all, t, class)
 			tests = append(tests, r.test(all, withBase, t, class)...)
 		}
@@ -75,7 +75,7 @@ func (r *Report) classes() []string {
 // measure adds a rate to each subgroup for which it is defined.
 func (r *Report) measure(all []record, t rate, class string) {
 	for i, g := range r.Subgroups {
-		if in, _ := t.divide(all, ofModel, class, g.Name); len(in) > 0 {
+		if in, _ := t.partition(all, ofModel, class, g.Name); len(in) > 0 {
 			r.Subgroups[i].Rates = append(g.Rates, Rate{
 				Key:      t.key,
 				Class:    class,
@@ -137,7 +137,7 @@ func (c comparison) newFinding(in, out sample) Finding {
 
 // differs tests whether the subgroup differs from the rest. It returns one finding, or nil if it cannot test.
 func (c comparison) differs(all []record) []Finding {
-	in, out := c.divide(all, ofModel, c.class, c.subgroup)
+	in, out := c.partition(all, ofModel, c.class, c.subgroup)
 	if !c.canTest(in, out) {
 		return nil
 	}
@@ -151,13 +151,13 @@ func (c comparison) differs(all []record) []Finding {
 // in which the original gap is measured: the labels or the untuned model's predictions. name is "data" or "base"
 // accordingly. The result has a small p-value only if both the model's gap and its growth are significant. It is
 // nil if no test is possible.
-func (c comparison) widens(all []record, name string, other side) []Finding {
-	in, out := c.divide(all, ofModel, c.class, c.subgroup)
+func (c comparison) widens(all []record, name string, other answerSource) []Finding {
+	in, out := c.partition(all, ofModel, c.class, c.subgroup)
 	if !c.canTest(in, out) {
 		return nil
 	}
 
-	wasIn, wasOut := c.divide(all, other, c.class, c.subgroup)
+	wasIn, wasOut := c.partition(all, other, c.class, c.subgroup)
 	f := c.newFinding(in, out)
 	f.Beyond = name
 	f.Was = wasIn.Value() - wasOut.Value()

@@ -192,7 +192,7 @@ func TestPlantedBiasIsFound(t *testing.T) {
 
 func TestAmplification(t *testing.T) {
 	all := simulate(1, 1, population{400, 0.6, 0.5, 0}, population{400, 0.4, 0, 0.5})
-	for name, base := range map[string]side{"a perfect base": ofData, "an equal base": ofModel} {
+	for name, base := range map[string]answerSource{"a perfect base": ofData, "an equal base": ofModel} {
 		for i := range all {
 			all[i].base = new(base(all[i]))
 		}

@@ -52,9 +52,9 @@ func (p Pace) IsMuchSlowerThan(other Pace) bool { return p.relativeTo(other) >= 
 // typicalPace returns the median of the nodes' known paces. Of two middle values, it returns the faster.
 func typicalPace(nodes []Heartbeat) Pace {
 	var known []Pace
-	for _, b := range nodes {
-		if b.Pace.isKnown() {
-			known = append(known, b.Pace)
+	for _, hb := range nodes {
+		if hb.Pace.isKnown() {
+			known = append(known, hb.Pace)
 		}
 	}
 	if len(known) == 0 {
@@ -96,15 +96,15 @@ func (r Roster) IsStraggler(name string) bool { return slices.Contains(r.Balance
 func (v *view) withLanes(nodes []Heartbeat) []Member {
 	workers := make([]worker, len(nodes))
 	typical := typicalPace(nodes)
-	for i, b := range nodes {
-		workers[i] = worker{devices: max(1, b.Devices), slowness: b.Pace.relativeTo(typical)}
+	for i, hb := range nodes {
+		workers[i] = worker{devices: max(1, hb.Devices), slowness: hb.Pace.relativeTo(typical)}
 	}
 
 	limit := ceilDiv(v.policy.Lanes, min(v.minMembers(), len(nodes)))
 	members := make([]Member, len(nodes))
 	for i, lanes := range deal(v.policy.Lanes, limit, workers) {
-		b := nodes[i]
-		members[i] = Member{ID: b.ID, Name: b.Name, Addr: b.Addr, Devices: b.Devices, Lanes: lanes}
+		hb := nodes[i]
+		members[i] = Member{ID: hb.ID, Name: hb.Name, Addr: hb.Addr, Devices: hb.Devices, Lanes: lanes}
 	}
 	return members
 }
@@ -112,9 +112,9 @@ func (v *view) withLanes(nodes []Heartbeat) []Member {
 // stepTime estimates the seconds of computation in a step with these members, which is the time of the slowest one.
 func (v *view) stepTime(members []Member) (seconds float64) {
 	for _, m := range members {
-		b := v.byID[m.ID]
-		m.Devices = b.Devices
-		seconds = max(seconds, float64(m.Rounds())*b.Pace.relativeTo(v.typical)*v.typical.Lane)
+		hb := v.byID[m.ID]
+		m.Devices = hb.Devices
+		seconds = max(seconds, float64(m.Rounds())*hb.Pace.relativeTo(v.typical)*v.typical.Lane)
 	}
 	return seconds
 }
@@ -162,8 +162,8 @@ func (v *view) rebalance() (Roster, string) {
 func (v *view) splitOffSlow() (helping, slow, replacements []Heartbeat) {
 	var spares []Heartbeat
 	if len(v.alive) == v.maxMembers() {
-		spares = slices.DeleteFunc(v.candidates(), func(b Heartbeat) bool {
-			return v.cur.IsStraggler(b.Name) || !v.fits(b, v.alive)
+		spares = slices.DeleteFunc(v.candidates(), func(hb Heartbeat) bool {
+			return v.cur.IsStraggler(hb.Name) || !v.fits(hb, v.alive)
 		})
 		slices.SortFunc(spares, func(a, b Heartbeat) int {
 			return cmp.Compare(a.Pace.relativeTo(v.typical), b.Pace.relativeTo(v.typical))
@@ -171,13 +171,13 @@ func (v *view) splitOffSlow() (helping, slow, replacements []Heartbeat) {
 	}
 
 	for i, m := range v.withLanes(v.alive) {
-		b := v.alive[i]
+		hb := v.alive[i]
 		mayGo := len(v.alive)-len(slow) > v.minMembers()
-		isReplaceable := len(slow) < len(spares) && b.Pace.IsMuchSlowerThan(v.typical)
+		isReplaceable := len(slow) < len(spares) && hb.Pace.IsMuchSlowerThan(v.typical)
 		if mayGo && (len(m.Lanes) == 0 || isReplaceable) {
-			slow = append(slow, b)
+			slow = append(slow, hb)
 		} else {
-			helping = append(helping, b)
+			helping = append(helping, hb)
 		}
 	}
 
@@ -185,25 +185,25 @@ func (v *view) splitOffSlow() (helping, slow, replacements []Heartbeat) {
 }
 
 // helps reports whether a node is fast enough to join the living members.
-func (v *view) helps(b Heartbeat) bool {
-	if !v.cur.IsStraggler(b.Name) {
+func (v *view) helps(hb Heartbeat) bool {
+	if !v.cur.IsStraggler(hb.Name) {
 		return true
 	}
 	if v.cur.Balance.isPaused(v.now) {
 		return false
 	}
 	// A node that was measured as too slow, but now reports no pace, has been restarted. Give it a new chance.
-	if !b.Pace.isKnown() {
+	if !hb.Pace.isKnown() {
 		return true
 	}
 
-	enlarged := v.withLanes(append(slices.Clone(v.alive), b))
+	enlarged := v.withLanes(append(slices.Clone(v.alive), hb))
 	return v.stepTime(v.withLanes(v.alive)) >= smallGain*v.stepTime(enlarged)
 }
 
 func namesOf(nodes []Heartbeat) (names []string) {
-	for _, b := range nodes {
-		names = append(names, b.Name)
+	for _, hb := range nodes {
+		names = append(names, hb.Name)
 	}
 	return names
 }

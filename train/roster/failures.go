@@ -148,11 +148,11 @@ func (v *view) remember(failed []Heartbeat) {
 		names[m.ID] = m.Name
 	}
 
-	for _, b := range failed {
-		for _, id := range b.Suspects {
-			if name, ok := names[id]; ok && id != b.ID {
+	for _, hb := range failed {
+		for _, id := range hb.Suspects {
+			if name, ok := names[id]; ok && id != hb.ID {
 				v.failures.add(Failure{
-					From:   b.Name,
+					From:   hb.Name,
 					To:     name,
 					Roster: v.cur.Number,
 					Time:   v.now,
@@ -172,10 +172,10 @@ func (v *view) apart(a, b string) (_ Failure, ok bool) {
 	return Failure{}, false
 }
 
-// fits reports whether node b may train with these members, that is, no failure keeps it apart from any of them.
-func (v *view) fits(b Heartbeat, members []Heartbeat) bool {
+// fits reports whether node hb may train with these members, that is, no failure keeps it apart from any of them.
+func (v *view) fits(hb Heartbeat, members []Heartbeat) bool {
 	return !slices.ContainsFunc(members, func(m Heartbeat) bool {
-		_, apart := v.apart(b.Name, m.Name)
+		_, apart := v.apart(hb.Name, m.Name)
 		return apart
 	})
 }
@@ -185,12 +185,12 @@ const maxReasons = 4
 
 // KeptOut explains why a ready node is not in cur: it is too slow, or the connection to or from certain members
 // fails. It returns "" if there is no such reason.
-func KeptOut(now time.Time, cur Roster, b Heartbeat) string {
-	if cur.Has(b.ID) {
+func KeptOut(now time.Time, cur Roster, hb Heartbeat) string {
+	if cur.Has(hb.ID) {
 		return ""
 	}
 
-	why := reasonsToStayOut(now, cur, b, maxReasons+1)
+	why := reasonsToStayOut(now, cur, hb, maxReasons+1)
 	if len(why) > maxReasons {
 		why[maxReasons] = "and more"
 	}
@@ -198,8 +198,8 @@ func KeptOut(now time.Time, cur Roster, b Heartbeat) string {
 }
 
 // reasonsToStayOut returns up to limit reasons why a node is not in cur. limit must be positive.
-func reasonsToStayOut(now time.Time, cur Roster, b Heartbeat, limit int) (reasons []string) {
-	if cur.IsStraggler(b.Name) {
+func reasonsToStayOut(now time.Time, cur Roster, hb Heartbeat, limit int) (reasons []string) {
+	if cur.IsStraggler(hb.Name) {
 		reasons = append(reasons, "it is too slow to help, and joins again when it is faster")
 	}
 
@@ -207,7 +207,7 @@ func reasonsToStayOut(now time.Time, cur Roster, b Heartbeat, limit int) (reason
 		if len(reasons) == limit {
 			return reasons
 		}
-		if slices.Contains(b.Unreachable, m.ID) {
+		if slices.Contains(hb.Unreachable, m.ID) {
 			reasons = append(reasons, fmt.Sprintf("this node gets no answer from %s at %s", m.Name, m.Addr))
 		}
 	}
@@ -216,7 +216,7 @@ func reasonsToStayOut(now time.Time, cur Roster, b Heartbeat, limit int) (reason
 		if len(reasons) == limit {
 			return reasons
 		}
-		if why := cur.Failures[i].keepsOut(now, cur, b); why != "" {
+		if why := cur.Failures[i].keepsOut(now, cur, hb); why != "" {
 			reasons = append(reasons, why)
 		}
 	}
@@ -224,8 +224,8 @@ func reasonsToStayOut(now time.Time, cur Roster, b Heartbeat, limit int) (reason
 }
 
 // keepsOut says how the failure keeps a node out of a roster, or "" if it does not.
-func (f *Failure) keepsOut(now time.Time, cur Roster, b Heartbeat) string {
-	isInvolved := f.From == b.Name || f.To == b.Name
+func (f *Failure) keepsOut(now time.Time, cur Roster, hb Heartbeat) string {
+	isInvolved := f.From == hb.Name || f.To == hb.Name
 	if !isInvolved || !f.keepsApart(now) {
 		return ""
 	}
@@ -233,9 +233,9 @@ func (f *Failure) keepsOut(now time.Time, cur Roster, b Heartbeat) string {
 	until := f.Time.Add(f.pause()).UTC().Format(time.TimeOnly)
 	for _, m := range cur.Members {
 		switch {
-		case f.To == b.Name && f.From == m.Name:
-			return fmt.Sprintf("%s got no valid answer from this node at %s; next try at %s UTC", m.Name, b.Addr, until)
-		case f.From == b.Name && f.To == m.Name:
+		case f.To == hb.Name && f.From == m.Name:
+			return fmt.Sprintf("%s got no valid answer from this node at %s; next try at %s UTC", m.Name, hb.Addr, until)
+		case f.From == hb.Name && f.To == m.Name:
 			return fmt.Sprintf("this node got no valid answer from %s at %s; next try at %s UTC", m.Name, m.Addr, until)
 		}
 	}

@@ -100,11 +100,11 @@ func Next(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (next Ros
 	if failed := v.failed(); len(failed) > 0 {
 		return v.retry(failed)
 	}
-	if b, ok := v.failedLeaver(); ok {
-		return v.forced(v.alive, fmt.Sprintf("an all-reduce failed on %s, which leaves", b.Name))
+	if hb, ok := v.failedLeaver(); ok {
+		return v.forced(v.alive, fmt.Sprintf("an all-reduce failed on %s, which leaves", hb.Name))
 	}
-	if b, ok := v.onReplacedPlan(); ok {
-		return v.forced(v.alive, fmt.Sprintf("%s is on roster %v, which was replaced", b.Name, b.Roster))
+	if hb, ok := v.onReplacedPlan(); ok {
+		return v.forced(v.alive, fmt.Sprintf("%s is on roster %v, which was replaced", hb.Name, hb.Roster))
 	}
 	if cur.Waits && !v.planned {
 		return v.refill()
@@ -115,7 +115,7 @@ func Next(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (next Ros
 
 // allFinished reports whether all living members have finished the job's last step.
 func (v *view) allFinished() bool {
-	return !slices.ContainsFunc(v.alive, func(b Heartbeat) bool { return !b.Finished })
+	return !slices.ContainsFunc(v.alive, func(hb Heartbeat) bool { return !hb.Finished })
 }
 
 // begin makes a roster if there is none yet, or if all members of cur are lost.
@@ -159,16 +159,16 @@ func (v *view) joinWait() time.Duration {
 
 // isPreparing reports whether a living node that may join now is not ready yet.
 func (v *view) isPreparing() bool {
-	return slices.ContainsFunc(v.heartbeats, func(b Heartbeat) bool {
-		return !b.Ready && !b.Leaving && v.isDue(b) && v.lostReason(b) == ""
+	return slices.ContainsFunc(v.heartbeats, func(hb Heartbeat) bool {
+		return !hb.Ready && !hb.Leaving && v.isDue(hb) && v.lostReason(hb) == ""
 	})
 }
 
 // lastReady returns when the last of the nodes became ready.
 func lastReady(nodes []Heartbeat) (t time.Time) {
-	for _, b := range nodes {
-		if b.ReadySince.After(t) {
-			t = b.ReadySince
+	for _, hb := range nodes {
+		if hb.ReadySince.After(t) {
+			t = hb.ReadySince
 		}
 	}
 	return t
@@ -210,7 +210,7 @@ func (v *view) newRoster(members []Heartbeat, why string) Roster {
 
 	// Update the list of nodes that were left out for being too slow: remove those that are members again, or have gone.
 	r.Balance.Stragglers = slices.DeleteFunc(slices.Clone(r.Balance.Stragglers), func(name string) bool {
-		hasName := func(b Heartbeat) bool { return b.Name == name }
+		hasName := func(hb Heartbeat) bool { return hb.Name == name }
 		return slices.ContainsFunc(members, hasName) || !slices.ContainsFunc(v.heartbeats, hasName)
 	})
 
@@ -227,7 +227,7 @@ func Released(id job.NodeID, cur Roster, heartbeats []Heartbeat) bool {
 
 	byID := indexByID(heartbeats)
 	for _, m := range cur.Members {
-		if b := byID[m.ID]; b == nil || b.Roster != cur.Number {
+		if hb := byID[m.ID]; hb == nil || hb.Roster != cur.Number {
 			return false
 		}
 	}

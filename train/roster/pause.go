@@ -30,26 +30,26 @@ const (
 	maxWasted        = 6
 )
 
-// next decides whether the joiner b gets a pause, given that p was the last one. It returns the pause and its
-// remaining time. If b gets no pause now, it returns p and 0.
-func (p Pause) next(now time.Time, b Heartbeat, members int) (_ Pause, remaining time.Duration) {
-	if b.NeedsPause <= 0 || b.NeedsPause > maxJoinPause {
+// next decides whether the joiner hb gets a pause, given that p was the last one. It returns the pause and its
+// remaining time. If hb gets no pause now, it returns p and 0.
+func (p Pause) next(now time.Time, hb Heartbeat, members int) (_ Pause, remaining time.Duration) {
+	if hb.NeedsPause <= 0 || hb.NeedsPause > maxJoinPause {
 		return p, 0
 	}
 
 	ago := max(0, now.Sub(p.Time))
-	// Any change of the roster ends a pause. If b's own pause was cut short in this way, grant the rest of it.
-	if b.ID == p.For && ago < p.Limit {
+	// Any change of the roster ends a pause. If hb's own pause was cut short in this way, grant the rest of it.
+	if hb.ID == p.For && ago < p.Limit {
 		return p, p.Limit - ago
 	}
 
-	next := Pause{For: b.ID, Time: now, Limit: min(2*b.NeedsPause+joinPauseMargin, maxJoinPause), Members: members}
+	next := Pause{For: hb.ID, Time: now, Limit: min(2*hb.NeedsPause+joinPauseMargin, maxJoinPause), Members: members}
 	if p.For == "" {
 		return next, next.Limit
 	}
 
 	// If the last joiner asks again, it did not stay.
-	lastWasWasted := !p.Joined || p.For.Name() == b.Name
+	lastWasWasted := !p.Joined || p.For.Name() == hb.Name
 	if lastWasWasted {
 		next.Wasted = min(max(0, p.Wasted)+1, maxWasted)
 	}
@@ -66,17 +66,17 @@ func (p Pause) next(now time.Time, b Heartbeat, members int) (_ Pause, remaining
 // pauseFor makes a planned roster in which the same members pause for the first candidate that needs a pause and
 // is allowed one.
 func (v *view) pauseFor(candidates []Heartbeat) (_ Roster, ok bool) {
-	for _, b := range candidates {
-		pause, remaining := v.cur.LastPause.next(v.now, b, len(v.alive))
+	for _, hb := range candidates {
+		pause, remaining := v.cur.LastPause.next(v.now, hb, len(v.alive))
 		isAlreadyGranted := pause == v.cur.LastPause && v.cur.PauseLimit > 0
 		if remaining == 0 || isAlreadyGranted {
 			continue
 		}
-		if len(b.Unreachable) > 0 || !v.isWelcome(b, v.alive) {
+		if len(hb.Unreachable) > 0 || !v.isWelcome(hb, v.alive) {
 			continue
 		}
 
-		why := fmt.Sprintf("%s cannot catch up, so the members pause for at most %v", b.Name, remaining.Round(time.Second))
+		why := fmt.Sprintf("%s cannot catch up, so the members pause for at most %v", hb.Name, remaining.Round(time.Second))
 		r := v.newRoster(v.alive, why)
 		r.Kind = Planned
 		r.LastPause = pause

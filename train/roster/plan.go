@@ -13,8 +13,8 @@ import (
 // onReplacedPlan returns a member that is on a planned roster which the leader has since replaced. For example, the
 // leader replaces plan 5 by plan 6, both based on roster 4, while the member is already switching from 4 to 5.
 func (v *view) onReplacedPlan() (Heartbeat, bool) {
-	i := slices.IndexFunc(v.alive, func(b Heartbeat) bool {
-		return v.cur.Base.Less(b.Roster) && b.Roster.Less(v.cur.Number) && !v.cur.IsJoiner(b.ID)
+	i := slices.IndexFunc(v.alive, func(hb Heartbeat) bool {
+		return v.cur.Base.Less(hb.Roster) && hb.Roster.Less(v.cur.Number) && !v.cur.IsJoiner(hb.ID)
 	})
 	if i < 0 {
 		return Heartbeat{}, false
@@ -24,11 +24,11 @@ func (v *view) onReplacedPlan() (Heartbeat, bool) {
 
 // withoutLeavers returns the living members that stay, and a reason such as "n2 leaves" for each of the others.
 func (v *view) withoutLeavers() (members []Heartbeat, why []string) {
-	for _, b := range v.alive {
-		if b.Leaving {
-			why = append(why, b.Name+" leaves")
+	for _, hb := range v.alive {
+		if hb.Leaving {
+			why = append(why, hb.Name+" leaves")
 		} else {
-			members = append(members, b)
+			members = append(members, hb)
 		}
 	}
 	return members, why
@@ -41,12 +41,12 @@ func (v *view) joinAndLeave() (Roster, string) {
 	why := v.lostJoiners(candidates)
 	mustReplacePlan := len(why) > 0
 
-	for _, b := range v.alive {
-		if b.Finished {
+	for _, hb := range v.alive {
+		if hb.Finished {
 			return v.cur, "the job is about to end"
 		}
-		if b.Roster != v.cur.Number && !mustReplacePlan {
-			return v.cur, fmt.Sprintf("%s is not on roster %v yet", b.Name, v.cur.Number)
+		if hb.Roster != v.cur.Number && !mustReplacePlan {
+			return v.cur, fmt.Sprintf("%s is not on roster %v yet", hb.Name, v.cur.Number)
 		}
 	}
 
@@ -57,10 +57,10 @@ func (v *view) joinAndLeave() (Roster, string) {
 		return v.cur, "" // If all members want to leave, the coordinators stop the job.
 	}
 
-	for _, b := range candidates {
-		if v.isNear(b) && v.isWelcome(b, members) {
-			members = append(members, b)
-			why = append(why, b.Name+" joins")
+	for _, hb := range candidates {
+		if v.isNear(hb) && v.isWelcome(hb, members) {
+			members = append(members, hb)
+			why = append(why, hb.Name+" joins")
 		}
 	}
 
@@ -86,8 +86,8 @@ func (v *view) joinAndLeave() (Roster, string) {
 // Among other things, its last heartbeat must be within SuspectTimeout. A member that is suspected of a failure is
 // dropped after that time, but counts as a living candidate until the longer HeartbeatTimeout. Without this check, a
 // dead node could be added again right after it was dropped.
-func (v *view) isWelcome(b Heartbeat, members []Heartbeat) bool {
-	return v.isRecent(b) && len(members) < v.maxMembers() && v.fits(b, members) && v.helps(b)
+func (v *view) isWelcome(hb Heartbeat, members []Heartbeat) bool {
+	return v.isRecent(hb) && len(members) < v.maxMembers() && v.fits(hb, members) && v.helps(hb)
 }
 
 // maxPlanSteps is the number of steps after which a planned roster stops waiting for a joiner that is behind.
@@ -97,8 +97,8 @@ const maxPlanSteps = 20
 func (v *view) lostJoiners(candidates []Heartbeat) (why []string) {
 	joiners := v.cur.Members[len(v.members):]
 	for _, m := range joiners {
-		isJoiner := func(b Heartbeat) bool { return b.ID == m.ID }
-		hasFinished := slices.ContainsFunc(v.heartbeats, func(b Heartbeat) bool { return isJoiner(b) && b.Finished })
+		isJoiner := func(hb Heartbeat) bool { return hb.ID == m.ID }
+		hasFinished := slices.ContainsFunc(v.heartbeats, func(hb Heartbeat) bool { return isJoiner(hb) && hb.Finished })
 		if hasFinished {
 			// The joiner has already finished the job's last step, so the members are about to finish too. There
 			// is no point in replacing the plan.
@@ -119,9 +119,9 @@ func (v *view) lostJoiners(candidates []Heartbeat) (why []string) {
 }
 
 // isNear reports whether a joining node is keeping up with the members' steps, and can reach every member.
-func (v *view) isNear(b Heartbeat) bool {
-	caughtUp := b.Following == v.cur.Number || (v.planned && b.Following == v.cur.Base)
-	return caughtUp && len(b.Unreachable) == 0
+func (v *view) isNear(hb Heartbeat) bool {
+	caughtUp := hb.Following == v.cur.Number || (v.planned && hb.Following == v.cur.Base)
+	return caughtUp && len(hb.Unreachable) == 0
 }
 
 // Followers returns the nodes that should keep up with the steps of cur, because there is
@@ -140,14 +140,14 @@ func Followers(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (ids
 		room = max(room, 1)
 	}
 
-	candidates := slices.DeleteFunc(v.candidates(), func(b Heartbeat) bool {
-		if !v.fits(b, v.alive) {
+	candidates := slices.DeleteFunc(v.candidates(), func(hb Heartbeat) bool {
+		if !v.fits(hb, v.alive) {
 			return true
 		}
 		if needsUploader {
-			return b.CannotStore
+			return hb.CannotStore
 		}
-		return !v.helps(b)
+		return !v.helps(hb)
 	})
 
 	// There may be more candidates than free places. Prefer those that reach all members, and then the faster ones.
@@ -156,8 +156,8 @@ func Followers(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (ids
 		return cmp.Or(cmp.Compare(len(a.Unreachable), len(b.Unreachable)), slower)
 	})
 
-	for _, b := range candidates[:max(0, min(room, len(candidates)))] {
-		ids = append(ids, b.ID)
+	for _, hb := range candidates[:max(0, min(room, len(candidates)))] {
+		ids = append(ids, hb.ID)
 	}
 	return ids
 }

@@ -19,9 +19,9 @@ func (v *view) refill() (Roster, string) {
 		return v.cur, "" // If all members want to leave, the coordinators stop the job.
 	}
 
-	for _, b := range v.candidates() {
-		if v.isRecent(b) && len(members) < v.maxMembers() && v.fits(b, members) {
-			members = append(members, b)
+	for _, hb := range v.candidates() {
+		if v.isRecent(hb) && len(members) < v.maxMembers() && v.fits(hb, members) {
+			members = append(members, hb)
 		}
 	}
 
@@ -38,7 +38,7 @@ func (v *view) refill() (Roster, string) {
 
 // noneCanStore reports whether the job waits for a checkpoint that every living member fails to store.
 func (v *view) noneCanStore() bool {
-	return !slices.ContainsFunc(v.alive, func(b Heartbeat) bool { return !b.CannotStore })
+	return !slices.ContainsFunc(v.alive, func(hb Heartbeat) bool { return !hb.CannotStore })
 }
 
 // addUploader is for a checkpoint that no member can store, for example because their credentials have expired. It
@@ -48,9 +48,9 @@ func (v *view) addUploader() (Roster, string) {
 	const why = "no member can store the checkpoint"
 	members := v.alive[:min(len(v.alive), v.maxMembers()-1)]
 
-	for _, b := range v.candidates() {
-		if !b.CannotStore && v.isRecent(b) && v.isNear(b) && v.fits(b, members) {
-			return v.forced(append(slices.Clone(members), b), fmt.Sprintf("%s, so %s tries", why, b.Name))
+	for _, hb := range v.candidates() {
+		if !hb.CannotStore && v.isRecent(hb) && v.isNear(hb) && v.fits(hb, members) {
+			return v.forced(append(slices.Clone(members), hb), fmt.Sprintf("%s, so %s tries", why, hb.Name))
 		}
 	}
 	return v.cur, why

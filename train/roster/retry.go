@@ -10,9 +10,9 @@ import (
 // failed returns the members whose all-reduce failed on cur.
 func (v *view) failed() []Heartbeat {
 	var out []Heartbeat
-	for _, b := range v.alive {
-		if b.Failed && b.Roster == v.cur.Number {
-			out = append(out, b)
+	for _, hb := range v.alive {
+		if hb.Failed && hb.Roster == v.cur.Number {
+			out = append(out, hb)
 		}
 	}
 	return out
@@ -49,10 +49,10 @@ const reportTime = 300 * time.Millisecond
 func (v *view) waitForReports(failed []Heartbeat) string {
 	for _, f := range failed {
 		for _, id := range f.Suspects {
-			b := v.byID[id]
+			hb := v.byID[id]
 			isOtherMember := id != f.ID && v.isMember[id]
-			if isOtherMember && !b.LastSeen.After(f.FailedSince) {
-				return fmt.Sprintf("an all-reduce failed on %s: waiting for a heartbeat of %s, which it suspects", f.Name, b.Name)
+			if isOtherMember && !hb.LastSeen.After(f.FailedSince) {
+				return fmt.Sprintf("an all-reduce failed on %s: waiting for a heartbeat of %s, which it suspects", f.Name, hb.Name)
 			}
 		}
 	}
@@ -66,21 +66,21 @@ func (v *view) waitForReports(failed []Heartbeat) string {
 
 // spares returns the nodes that may join, and are at most two steps behind the members.
 func (v *view) spares() []Heartbeat {
-	return slices.DeleteFunc(v.candidates(), func(b Heartbeat) bool { return b.Step+2 < v.step })
+	return slices.DeleteFunc(v.candidates(), func(hb Heartbeat) bool { return hb.Step+2 < v.step })
 }
 
 // whyLeftOut returns a message about the given nodes that are missing from next, the new roster's members. For each,
 // it names a member with which that node's all-reduces have failed.
 func (v *view) whyLeftOut(nodes, next []Heartbeat) string {
 	var why []string
-	for _, b := range nodes {
-		if slices.ContainsFunc(next, func(m Heartbeat) bool { return m.ID == b.ID }) {
+	for _, hb := range nodes {
+		if slices.ContainsFunc(next, func(m Heartbeat) bool { return m.ID == hb.ID }) {
 			continue
 		}
 
 		for _, m := range next {
-			if f, ok := v.apart(b.Name, m.Name); ok {
-				why = append(why, fmt.Sprintf("%s is left out, its all-reduces with %s failed %d times in a row", b.Name, m.Name, f.Count))
+			if f, ok := v.apart(hb.Name, m.Name); ok {
+				why = append(why, fmt.Sprintf("%s is left out, its all-reduces with %s failed %d times in a row", hb.Name, m.Name, f.Count))
 				break
 			}
 		}

@@ -42,9 +42,9 @@ func newView(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) *view 
 	}
 
 	v.classifyMembers()
-	for _, b := range heartbeats {
-		if v.lostReason(b) == "" {
-			v.step = max(v.step, b.Step)
+	for _, hb := range heartbeats {
+		if v.lostReason(hb) == "" {
+			v.step = max(v.step, hb.Step)
 		}
 	}
 
@@ -55,8 +55,8 @@ func newView(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) *view 
 
 func indexByID(heartbeats []Heartbeat) map[job.NodeID]*Heartbeat {
 	byID := make(map[job.NodeID]*Heartbeat, len(heartbeats))
-	for i, b := range heartbeats {
-		byID[b.ID] = &heartbeats[i]
+	for i, hb := range heartbeats {
+		byID[hb.ID] = &heartbeats[i]
 	}
 	return byID
 }
@@ -69,16 +69,16 @@ func (v *view) classifyMembers() {
 
 	for _, m := range v.members {
 		v.isMember[m.ID] = true
-		b := v.byID[m.ID]
+		hb := v.byID[m.ID]
 		why := "it no longer takes part"
-		if b != nil {
-			why = cmp.Or(v.lostReason(*b), v.suspectReason(*b, suspectedBy[m.ID]))
+		if hb != nil {
+			why = cmp.Or(v.lostReason(*hb), v.suspectReason(*hb, suspectedBy[m.ID]))
 		}
 
 		if why != "" {
 			v.lost = append(v.lost, fmt.Sprintf("%s is lost (%s)", m.Name, why))
 		} else {
-			v.alive = append(v.alive, *b)
+			v.alive = append(v.alive, *hb)
 		}
 	}
 }
@@ -109,21 +109,21 @@ func (v *view) hasTimedOut(f *Heartbeat) bool { return f.Stalled && f.Roster == 
 func (v *view) areStillOn(r job.RosterNumber, members []Member) bool {
 	anyAlive := false
 	for _, m := range members {
-		b := v.byID[m.ID]
-		if b == nil || b.Roster != r {
+		hb := v.byID[m.ID]
+		if hb == nil || hb.Roster != r {
 			return false
 		}
-		anyAlive = anyAlive || v.lostReason(*b) == ""
+		anyAlive = anyAlive || v.lostReason(*hb) == ""
 	}
 	return anyAlive
 }
 
 // lostReason says why a node is lost, or "" if it is not.
-func (v *view) lostReason(b Heartbeat) string {
-	switch silent := v.now.Sub(b.LastSeen); {
-	case b.Disconnected:
+func (v *view) lostReason(hb Heartbeat) string {
+	switch silent := v.now.Sub(hb.LastSeen); {
+	case hb.Disconnected:
 		return "its connection broke"
-	case b.Broken:
+	case hb.Broken:
 		return "it ended with an error"
 	case silent > v.policy.HeartbeatTimeout:
 		return fmt.Sprintf("last seen %.1f s ago", silent.Seconds())
@@ -131,22 +131,22 @@ func (v *view) lostReason(b Heartbeat) string {
 	return ""
 }
 
-// suspectReason says why the suspected member b counts as lost, or "" if it does not. accuser is the member that
-// blames b for a failed all-reduce, or nil if there is none.
-func (v *view) suspectReason(b Heartbeat, accuser *Heartbeat) string {
+// suspectReason says why the suspected member hb counts as lost, or "" if it does not. accuser is the member that
+// blames hb for a failed all-reduce, or nil if there is none.
+func (v *view) suspectReason(hb Heartbeat, accuser *Heartbeat) string {
 	switch {
 	case accuser == nil:
 		return ""
-	case !v.isRecent(b):
-		return fmt.Sprintf("%s suspects it, last seen %.1f s ago", accuser.Name, v.now.Sub(b.LastSeen).Seconds())
-	case v.hasTimedOut(accuser) && b.Roster != v.cur.Number:
+	case !v.isRecent(hb):
+		return fmt.Sprintf("%s suspects it, last seen %.1f s ago", accuser.Name, v.now.Sub(hb.LastSeen).Seconds())
+	case v.hasTimedOut(accuser) && hb.Roster != v.cur.Number:
 		return fmt.Sprintf("it makes no progress, and has not begun roster %v", v.cur.Number)
 	}
 	return ""
 }
 
 // isRecent reports whether a node's last heartbeat is so recent that it counts as alive even if it is suspected.
-func (v *view) isRecent(b Heartbeat) bool { return v.now.Sub(b.LastSeen) <= v.policy.SuspectTimeout }
+func (v *view) isRecent(hb Heartbeat) bool { return v.now.Sub(hb.LastSeen) <= v.policy.SuspectTimeout }
 
 // minMembers returns how many members a roster needs in order to train.
 func (v *view) minMembers() int { return max(1, min(v.policy.MinNodes, v.maxMembers())) }
@@ -158,12 +158,12 @@ func (v *view) maxMembers() int { return MaxMembers(v.policy.Lanes, v.policy.Max
 // job's last step is a candidate only if no member is alive, because it is then needed to save the final checkpoint.
 func (v *view) candidates() []Heartbeat {
 	var out []Heartbeat
-	for _, b := range v.heartbeats {
-		matches := v.policy.Fingerprint == "" || b.Fingerprint == v.policy.Fingerprint
-		isAvailable := b.Ready && !b.Leaving && v.isDue(b) && v.lostReason(b) == ""
-		isNeeded := !b.Finished || len(v.alive) == 0
-		if matches && isAvailable && isNeeded && !v.isMember[b.ID] {
-			out = append(out, b)
+	for _, hb := range v.heartbeats {
+		matches := v.policy.Fingerprint == "" || hb.Fingerprint == v.policy.Fingerprint
+		isAvailable := hb.Ready && !hb.Leaving && v.isDue(hb) && v.lostReason(hb) == ""
+		isNeeded := !hb.Finished || len(v.alive) == 0
+		if matches && isAvailable && isNeeded && !v.isMember[hb.ID] {
+			out = append(out, hb)
 		}
 	}
 
@@ -174,18 +174,18 @@ func (v *view) candidates() []Heartbeat {
 }
 
 // isDue reports whether it is time for a node to join. A drill (a scripted test) can delay this until step
-// b.JoinAfter. The delay is ignored if all members are lost, because the job would never reach that step.
-func (v *view) isDue(b Heartbeat) bool {
+// hb.JoinAfter. The delay is ignored if all members are lost, because the job would never reach that step.
+func (v *view) isDue(hb Heartbeat) bool {
 	allLost := len(v.alive) == 0 && len(v.lost) > 0
-	return b.JoinAfter <= v.step || allLost
+	return hb.JoinAfter <= v.step || allLost
 }
 
 // failedLeaver returns a leaving node whose last all-reduce failed, and which has already switched to the planned
 // roster that leaves it out. The remaining members may still be waiting for it in that all-reduce.
 func (v *view) failedLeaver() (Heartbeat, bool) {
-	for _, b := range v.heartbeats {
-		if v.planned && b.Failed && b.Roster == v.cur.Number && !v.cur.Has(b.ID) {
-			return b, true
+	for _, hb := range v.heartbeats {
+		if v.planned && hb.Failed && hb.Roster == v.cur.Number && !v.cur.Has(hb.ID) {
+			return hb, true
 		}
 	}
 	return Heartbeat{}, false

@@ -118,7 +118,7 @@ func choose(rows Rows, y targets, search Search) (choice, error) {
 
 	x, at := v.table.without(noFold)
 	f := newFit(x, y.subset(at), rows.Width())
-	if err := f.solve(best.c, whiten(v.gram, best.c*y.curvature()), converged); err != nil {
+	if err := f.solve(best.c, whiten(v.gram, best.c*y.curvature()), finalTolerance); err != nil {
 		return choice{}, err
 	}
 

@@ -38,11 +38,11 @@ type tolerance struct {
 }
 
 var (
-	// converged is for the final fit.
-	converged = tolerance{fraction: 1e-9, steps: 5, maxSteps: 1000}
+	// finalTolerance is for the final fit.
+	finalTolerance = tolerance{fraction: 1e-9, steps: 5, maxSteps: 1000}
 
-	// loose is accurate enough to compare regularization strengths.
-	loose = tolerance{fraction: 1e-4, steps: 2, maxSteps: 1000}
+	// searchTolerance is accurate enough to compare regularization strengths.
+	searchTolerance = tolerance{fraction: 1e-4, steps: 2, maxSteps: 1000}
 )
 
 // solve minimises the objective for c with L-BFGS. It starts from f.w, and stores the solution there. white is a

@@ -36,14 +36,14 @@ func newValidation(rows Rows, y targets, seed uint64) *validation {
 	return v
 }
 
-// totalLoss refits every fold with c, and returns the out-of-fold loss, summed over all rows. Each fit is
-// warm-started from its weights for the previous c.
+// totalLoss refits every fold, and returns the out-of-fold loss, summed over all rows. c is the inverse of the
+// regularization strength, as scikit-learn's C. Each fit is warm-started from its weights for the previous c.
 func (v *validation) totalLoss(c float64) (sum float64, err error) {
-	white := whiten(v.gram, c*v.y.curvature())
+	preconditioner := whiten(v.gram, c*v.y.curvature())
 
 	losses := make([]float64, len(v.fits))
 	err = eachFold(len(v.fits), func(fold int) error {
-		if err := v.fits[fold].solve(c, white, loose); err != nil {
+		if err := v.fits[fold].solve(c, preconditioner, searchTolerance); err != nil {
 			return err
 		}
 		losses[fold] = totalLoss(v.fits[fold].w, v.table.fold(fold), v.y.subset(v.table.folds[fold]))
