@@ -122,14 +122,6 @@ func MeasureForgetting(ctx context.Context, env Env, e Evaluation) ([]Forgetting
 	return e.Forgetting(ctx, env)
 }
 
-// Export writes a model in the format [Native], [Merged] or [GGUF]. name is anything that [Open] accepts, or ""
-// if the options name a checkpoint store. A run that has no result yet is exported from its checkpoint.
-//
-// Export overwrites an earlier export, but no other directory.
-func Export(ctx context.Context, env Env, name string, o ExportOptions) (ExportResult, error) {
-	return launch.Export(ctx, env, name, o)
-}
-
 // Pull downloads a model or an adapter from the Hugging Face Hub, unless it is already in the local cache. It
 // returns the directory in the cache.
 func Pull(ctx context.Context, env Env, name string) (dir string, err error) {

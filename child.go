@@ -16,8 +16,16 @@ import (
 var children = map[string]func(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error{
 	node.Verb:    node.Command,        // a training node
 	"voter":      coordinator.Command, // a coordinator of a local run
-	isolate.Verb: isolate.Command,     // the process of a Worker
+	isolate.Verb: runWorker,           // the server's process for untrusted data
 	"probe":      probeBackend,        // a test of a compute backend
+}
+
+func runWorker(ctx context.Context, _ []string, stdin io.Reader, stderr io.Writer) error {
+	export := func(ctx context.Context, env Env, runDir, format, out string) error {
+		_, err := Export(ctx, env, runDir, ExportOptions{Format: ExportFormat(format), Out: out, NoReference: true})
+		return err
+	}
+	return isolate.Command(ctx, export, stdin, stderr)
 }
 
 func probeBackend(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error {

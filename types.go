@@ -9,7 +9,6 @@ import (
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/launch"
-	"carillon/launch/isolate"
 	"carillon/objstore"
 	"carillon/plan"
 	"carillon/plan/estimate"
@@ -55,18 +54,6 @@ type (
 	Event = run.Event
 )
 
-// These types isolate jobs with untrusted data, such as uploads to a server.
-type (
-	// Worker previews, trains and merges in a child process, with limits on memory and disk.
-	Worker = isolate.Worker
-	// WorkerJob is a job for Worker.Train.
-	WorkerJob = isolate.Job
-	// Planned describes what the planning has chosen for a [WorkerJob].
-	Planned = isolate.Planned
-	// Preview shows a dataset as a table, and says what a job would do with it.
-	Preview = isolate.Preview
-)
-
 // These types are for predicting and evaluating.
 type (
 	// OpenOptions let [OpenAll] override the base model, its quantization, the task and the decision threshold.
@@ -109,25 +96,6 @@ type (
 	Logprob = infer.Logprob
 )
 
-// These types are for [Export].
-type (
-	// ExportOptions select the format, the output directory and the data type of an export.
-	ExportOptions = launch.ExportOptions
-	// ExportFormat is [Native], [Merged] or [GGUF].
-	ExportFormat = launch.ExportFormat
-	// ExportResult holds the directory and the hash of an export.
-	ExportResult = launch.ExportResult
-	// StoredJob names a store, and a job whose checkpoints are in it.
-	StoredJob = launch.StoredJob
-)
-
-// These are the formats of [Export].
-const (
-	Native = launch.Native // what training writes: an adapter, or a full model
-	Merged = launch.Merged // a Hugging Face model, with the adapter merged into its weights
-	GGUF   = launch.GGUF   // a merged model, plus files for llama.cpp and Ollama
-)
-
 // AllAnswers is the value of Evaluation.Answers that generates an answer to every prompt.
 const AllAnswers = eval.AllAnswers
 
@@ -168,28 +136,10 @@ var (
 	// ErrBadStore means that the store cannot keep checkpoints.
 	ErrBadStore = launch.ErrBadStore
 
-	// ErrNoCheckpoints means that a run's checkpoint store is not at the recorded location.
-	ErrNoCheckpoints = launch.ErrNoCheckpoints
-	// ErrWhichJob means that a store has several jobs, and none was named.
-	ErrWhichJob = launch.ErrWhichJob
-	// ErrNeedsFormat means that the requested export is not possible in the format [Native].
-	ErrNeedsFormat = launch.ErrNeedsFormat
-	// ErrNeedsOut means that an export needs an output directory.
-	ErrNeedsOut = launch.ErrNeedsOut
-	// ErrOutIsFile means that an export was given the name of a GGUF file instead of a directory.
-	ErrOutIsFile = launch.ErrOutIsFile
-
 	// ErrNoModel means that an [Evaluation] names a data file, but no model.
 	ErrNoModel = eval.ErrNoModel
 	// ErrNoData means that an [Evaluation] names no data to evaluate on.
 	ErrNoData = eval.ErrNoData
-
-	// ErrCrashed means that the process of a [Worker] has ended without a result.
-	ErrCrashed = isolate.ErrCrashed
-	// ErrDiskLimit means that a [Worker] has exceeded its MaxDisk.
-	ErrDiskLimit = isolate.ErrDiskLimit
-	// ErrDiscard stops the run of a [Worker] without saving it, if you cancel the context with this cause.
-	ErrDiscard = isolate.ErrDiscard
 
 	// ErrNotFinite means that the training has diverged to NaN or infinity.
 	ErrNotFinite = allreduce.ErrNotFinite

@@ -120,8 +120,7 @@ func (e *evaluator) evaluate(ctx context.Context) error {
 	}
 
 	// Write verify.json while the model is loaded. If that fails, ensureReference tries again and reports the error.
-	prober := predict.Prober{Model: m, Probes: e.probes}
-	if err := prober.WriteReference(ctx); err == nil {
+	if err := e.writeReference(ctx, m); err == nil {
 		e.wroteReference = true
 	}
 
@@ -148,7 +147,7 @@ func (e *evaluator) withResult(ctx context.Context, fn func(context.Context, *pr
 
 // checkCopiesFit returns an error if the given number of copies of the model do not fit into this machine's memory.
 func (e *evaluator) checkCopiesFit(copies int64) error {
-	return checkFits(copies * e.plan.Base.TotalBytes)
+	return predict.CheckFits(copies * e.plan.Base.TotalBytes)
 }
 
 // run.json lists at most this many wrong predictions and generated answers.

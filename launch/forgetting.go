@@ -156,7 +156,7 @@ func (e *evaluator) addUnquantized(ctx context.Context, m *predict.Model) error 
 	if m.IsFull {
 		need += float32Model
 	}
-	if err := checkFits(need); err != nil {
+	if err := predict.CheckFits(need); err != nil {
 		return fmt.Errorf("with its unquantized base %w", err)
 	}
 

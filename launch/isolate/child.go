@@ -18,7 +18,7 @@ import (
 
 // Command is the main function of the child process that a Worker starts. The process must exit when Command returns,
 // because the goroutine that handles the request may still be running.
-func Command(ctx context.Context, _ []string, stdin io.Reader, out io.Writer) error {
+func Command(ctx context.Context, export Exporter, stdin io.Reader, out io.Writer) error {
 	var r request
 	if err := json.NewDecoder(stdin).Decode(&r); err != nil {
 		return err
@@ -29,7 +29,7 @@ func Command(ctx context.Context, _ []string, stdin io.Reader, out io.Writer) er
 
 	// The reply comes from whichever happens first: the work ends, a limit is exceeded, or the parent exits.
 	replies := make(chan reply, 3)
-	go func() { replies <- r.answer(ctx, s) }()
+	go func() { replies <- r.answer(ctx, export, s) }()
 	go func() { replies <- reply{Error: encodeError(r.Worker.awaitLimit())} }()
 	go func() {
 		// The parent keeps stdin open, so the end of stdin means that it has exited. The child must then exit too, because a
@@ -42,7 +42,7 @@ func Command(ctx context.Context, _ []string, stdin io.Reader, out io.Writer) er
 	return s.send(message{Reply: &first})
 }
 
-func (r request) answer(ctx context.Context, s *sender) (answer reply) {
+func (r request) answer(ctx context.Context, export Exporter, s *sender) (answer reply) {
 	var err error
 	switch {
 	case r.Preview != nil:
@@ -50,7 +50,7 @@ func (r request) answer(ctx context.Context, s *sender) (answer reply) {
 	case r.Train != nil:
 		err = r.Train.train(ctx, r.Worker, s)
 	case r.Merge != nil:
-		err = r.Merge.write(ctx, r.Worker.Env)
+		err = r.Merge.write(ctx, r.Worker.Env, export)
 	}
 	answer.Error = encodeError(err)
 	return answer

@@ -7,28 +7,30 @@ import (
 
 	"carillon/internal/diskspace"
 	"carillon/internal/durable"
-	"carillon/launch"
 	"carillon/run"
 )
 
 // mergeFactor estimates the disk space for a merged model and its GGUF file, as a multiple of the base model's size.
 const mergeFactor = 4
 
+// Exporter writes the result of the run in runDir to the directory out, in the format "merged" or "gguf".
+type Exporter func(ctx context.Context, env run.Env, runDir, format, out string) error
+
 // merge is the request of Worker.Merge.
 type merge struct {
 	Run, Out string
-	Format   launch.ExportFormat
+	Format   string
 }
 
 // Merge writes the result of the run in runDir as a full model into TempDir, and returns the model's directory. That
 // directory also has a WARNING.txt if there are warnings, for example that llama.cpp will tokenize differently.
-func (w Worker) Merge(ctx context.Context, runDir string, format launch.ExportFormat) (dir string, err error) {
+func (w Worker) Merge(ctx context.Context, runDir, format string) (dir string, err error) {
 	dir = filepath.Join(w.TempDir, "model")
 	_, err = w.run(ctx, request{Merge: &merge{Run: runDir, Out: dir, Format: format}}, "", nil)
 	return dir, err
 }
 
-func (m merge) write(ctx context.Context, env run.Env) error {
+func (m merge) write(ctx context.Context, env run.Env, export Exporter) error {
 	r, err := run.Open(m.Run)
 	if err != nil {
 		return err
@@ -56,7 +58,7 @@ func (m merge) write(ctx context.Context, env run.Env) error {
 			warnings = append(warnings, w.Text)
 		}
 	}
-	if _, err := launch.Export(ctx, env, m.Run, launch.ExportOptions{Format: m.Format, Out: m.Out, NoReference: true}); err != nil {
+	if err := export(ctx, env, m.Run, m.Format, m.Out); err != nil {
 		return err
 	}
 

@@ -15,7 +15,6 @@ import (
 	"carillon/export/infertest"
 	"carillon/internal/hub"
 	"carillon/internal/testtool"
-	"carillon/launch"
 	"carillon/predict"
 )
 
@@ -45,7 +44,7 @@ func newAdapter(t *testing.T, strength float32) (adapter, base string) {
 
 	probes := filepath.Join(dir, "probes.txt")
 	must(0, os.WriteFile(probes, []byte("one bell\n"), 0o644))
-	must(0, launch.WriteReference(t.Context(), env, adapter, "", launch.Probes{File: probes}))
+	must(0, predict.WriteReference(t.Context(), env, adapter, "", predict.Probes{File: probes}))
 	return adapter, base
 }
 

@@ -18,6 +18,7 @@ import (
 	"carillon/internal/mlflow"
 	"carillon/internal/mlflow/mlflowtest"
 	"carillon/internal/testtool"
+	"carillon/launch/isolate"
 	"carillon/run"
 	"carillon/study/reproduce"
 	"carillon/study/sweep"
@@ -241,9 +242,9 @@ func TestTrackerFollowsAClusterThroughItsUser(t *testing.T) {
 }
 
 func TestTrackerIsClosedToAWorkersJob(t *testing.T) {
-	untrusted := carillon.WorkerJob{Recipe: recipeOf(spec(t, "report_to=mlflow"))}
+	untrusted := isolate.Job{Recipe: recipeOf(spec(t, "report_to=mlflow"))}
 
-	err := carillon.Worker{}.Train(t.Context(), untrusted, nil)
+	err := isolate.Worker{}.Train(t.Context(), untrusted, nil)
 	if !strings.Contains(fmt.Sprint(err), "the server's credentials") {
 		t.Errorf("got %v, want a refusal", err)
 	}

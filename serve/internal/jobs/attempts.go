@@ -11,6 +11,7 @@ import (
 	"carillon"
 	"carillon/internal/diskspace"
 	"carillon/job"
+	"carillon/launch/isolate"
 	"carillon/run"
 )
 
@@ -105,7 +106,7 @@ func (q *Queue) setClusterState(jobCtx context.Context, id string, state job.Sta
 
 // recordPlan saves the hyperparameters that the planner has chosen for a job. Their presence also tells later attempts
 // to resume the job instead of starting it. If the record cannot be written, recordPlan therefore stops the attempt.
-func (q *Queue) recordPlan(id string, p carillon.Planned) {
+func (q *Queue) recordPlan(id string, p isolate.Planned) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
@@ -133,7 +134,7 @@ func (q *Queue) recordPlan(id string, p carillon.Planned) {
 	}
 
 	if err := q.save(j, next, message); err != nil {
-		j.attempt.stop(carillon.ErrDiscard)
+		j.attempt.stop(isolate.ErrDiscard)
 	}
 }
 

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"carillon"
 	"carillon/cluster/ledger"
 	"carillon/job"
+	"carillon/launch/isolate"
 	"carillon/serve/internal/httperr"
 	"carillon/serve/keys"
 )
@@ -19,7 +19,7 @@ import (
 // When a client pauses or cancels a job, the worker's context for that job is cancelled with one of these causes.
 var (
 	errAsked     = errors.New("requested by a client")
-	errCancelled = fmt.Errorf("%w: %w", errAsked, carillon.ErrDiscard)
+	errCancelled = fmt.Errorf("%w: %w", errAsked, isolate.ErrDiscard)
 )
 
 // openStates are the states of a job that has not ended.

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"carillon"
 	"carillon/job"
+	"carillon/launch/isolate"
 	"carillon/serve/internal/httperr"
 	"carillon/serve/keys"
 )
@@ -111,7 +111,7 @@ func (q *Queue) beginErasing(id string, key keys.Key) (done <-chan struct{}, err
 	if j.attempt == nil {
 		return nil, nil
 	}
-	j.attempt.stop(carillon.ErrDiscard)
+	j.attempt.stop(isolate.ErrDiscard)
 	close(j.attempt.deleted)
 	return j.attempt.done, nil
 }

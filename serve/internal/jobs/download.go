@@ -172,7 +172,7 @@ func (rs *Results) downloadMerged(ctx context.Context, id string, r *carillon.Ru
 
 	// Only a few merges and previews may run at once. Free this one's slot as soon as the merge is done, so that a client
 	// that downloads slowly does not block the others.
-	dir, err := process.Merge(ctx, r.Dir, format)
+	dir, err := process.Merge(ctx, r.Dir, string(format))
 	free()
 	if err != nil {
 		return err

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"carillon"
 	"carillon/internal/durable"
+	"carillon/launch/isolate"
 	"carillon/serve/internal/quota"
 )
 
@@ -38,8 +38,8 @@ type scratchSpace struct {
 
 // newProcess prepares a child process for a job or a file, with limits and a temporary directory. The caller must
 // remove its TempDir.
-func (s *scratchSpace) newProcess(id string, r Request, memory int64) (process carillon.Worker, err error) {
-	process = carillon.Worker{
+func (s *scratchSpace) newProcess(id string, r Request, memory int64) (process isolate.Worker, err error) {
+	process = isolate.Worker{
 		Env:        s.config.Env,
 		MaxMemory:  memory,
 		MaxDisk:    s.config.JobDisk,

@@ -13,6 +13,7 @@ import (
 	"carillon"
 	"carillon/internal/wait"
 	"carillon/job"
+	"carillon/launch/isolate"
 	"carillon/run"
 )
 
@@ -111,7 +112,7 @@ func (w *Worker) train(ctx context.Context, j Job) (err error) {
 			maxStarts, cmp.Or(j.Crash, "the server has ended each time"))
 	}
 
-	request := carillon.WorkerJob{Name: job.ID(j.ID), Owner: j.Key, Resume: j.Chosen != nil}
+	request := isolate.Job{Name: job.ID(j.ID), Owner: j.Key, Resume: j.Chosen != nil}
 	if request.Recipe, err = parseRecipe(j.ID, j.Recipe); err != nil {
 		return err
 	}
@@ -142,7 +143,7 @@ func (w *Worker) train(ctx context.Context, j Job) (err error) {
 
 	process.Env.OnEvent = newListener(w.queue, j.ID).onEvent
 	w.queue.setLive(j.ID, func(l *Live) { l.Activity = "checking the data" })
-	return process.Train(ctx, request, func(p carillon.Planned) { w.queue.recordPlan(j.ID, p) })
+	return process.Train(ctx, request, func(p isolate.Planned) { w.queue.recordPlan(j.ID, p) })
 }
 
 // follow records a job's events and states until it has ended in the cluster.
@@ -167,7 +168,7 @@ func (w *Worker) follow(ctx context.Context, id string) error {
 func (w *Worker) recordOutcome(ctx, jobCtx context.Context, taken Job, failure error) {
 	id := taken.ID
 	attempt := taken.attempt
-	if errors.Is(failure, carillon.ErrDiskLimit) {
+	if errors.Is(failure, isolate.ErrDiskLimit) {
 		_ = os.RemoveAll(w.config.RunDir(id)) // If this fails, the files stay until the job is deleted.
 	}
 
@@ -201,7 +202,7 @@ func afterAttempt(j Job, r *carillon.Run, failure error, interrupted bool) (next
 		}
 		return j, ""
 
-	case errors.Is(failure, carillon.ErrCrashed):
+	case errors.Is(failure, isolate.ErrCrashed):
 		j.State = job.Queued
 		j.Crash = failure.Error()
 		return j, "the job starts again: " + j.Crash
@@ -265,7 +266,7 @@ func (w *Worker) readResult(id string) (Result, *carillon.Run, error) {
 }
 
 // Preview plans a request in a child process, without training. After an error, the preview may be partly filled in.
-func (w *Worker) Preview(ctx context.Context, r Request) (p carillon.Preview, err error) {
+func (w *Worker) Preview(ctx context.Context, r Request) (p isolate.Preview, err error) {
 	text, err := w.queue.recipeText(r, "preview")
 	if err != nil {
 		return p, err

@@ -6,6 +6,7 @@ import (
 
 	"carillon"
 	"carillon/job"
+	"carillon/launch/isolate"
 )
 
 func TestOnlyCrashesUseUpStarts(t *testing.T) {
@@ -14,7 +15,7 @@ func TestOnlyCrashesUseUpStarts(t *testing.T) {
 		interrupted bool
 		starts      int
 	}{
-		{carillon.ErrCrashed, false, 2},
+		{isolate.ErrCrashed, false, 2},
 		{carillon.ErrStoreFull, false, 0},
 		{carillon.ErrStopped, true, 0},
 	} {

@@ -12,8 +12,8 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"carillon"
 	"carillon/data/guess"
+	"carillon/launch/isolate"
 	"carillon/serve/internal/httperr"
 	"carillon/serve/internal/jobs"
 )
@@ -192,7 +192,7 @@ type column struct {
 // columnsOf returns the file's columns with the roles that the user has chosen. If the user has changed no role, it
 // returns the roles that the preview has guessed. It then also stores them in the form's hidden field "guessed", so
 // that choseRoles can detect a change when the form is submitted.
-func columnsOf(form url.Values, p carillon.Preview) (all []column) {
+func columnsOf(form url.Values, p isolate.Preview) (all []column) {
 	if choseRoles(form) && slices.Equal(form["column"], p.Columns) {
 		for i, name := range p.Columns {
 			all = append(all, column{Name: name, Role: guess.Role(form["role"][i])})

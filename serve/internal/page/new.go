@@ -9,9 +9,9 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"carillon"
 	"carillon/job"
 	"carillon/job/tasks"
+	"carillon/launch/isolate"
 	"carillon/run"
 	"carillon/serve/internal/httperr"
 	"carillon/serve/internal/jobs"
@@ -133,7 +133,7 @@ func (p *Pages) showForm(w http.ResponseWriter, r *http.Request, form url.Values
 
 // preview plans the job of a form. If the form names no model, it stores the first base model that suits the file in the
 // form. If no model suits the file, the form and the results are those of the last one.
-func (p *Pages) preview(r *http.Request, form url.Values) (preview carillon.Preview, err error) {
+func (p *Pages) preview(r *http.Request, form url.Values) (preview isolate.Preview, err error) {
 	candidates := []string{form.Get("model")}
 	if !form.Has("model") {
 		candidates = suggestedModels(p.jobs.Models.List())
@@ -153,7 +153,7 @@ func (p *Pages) preview(r *http.Request, form url.Values) (preview carillon.Prev
 }
 
 // previewModel plans the job of a form that names a model. Even after an error, the preview may have the file's records.
-func (p *Pages) previewModel(r *http.Request, form url.Values) (carillon.Preview, error) {
+func (p *Pages) previewModel(r *http.Request, form url.Values) (isolate.Preview, error) {
 	request, formErr := requestOf(form)
 
 	preview, err := p.jobs.Worker.Preview(r.Context(), request)

@@ -1,4 +1,4 @@
-package launch
+package carillon
 
 import (
 	"cmp"
@@ -66,11 +66,14 @@ type ExportResult struct {
 	System string `json:"system,omitempty"`
 }
 
-// Export wraps these errors.
+// [Export] wraps these errors.
 var (
+	// ErrNeedsFormat means that the requested export is not possible in the format [Native].
 	ErrNeedsFormat = errors.New("needs the format merged or gguf")
-	ErrNeedsOut    = errors.New("the export needs a directory")
-	ErrOutIsFile   = errors.New("expected a directory")
+	// ErrNeedsOut means that an export needs an output directory.
+	ErrNeedsOut = errors.New("the export needs a directory")
+	// ErrOutIsFile means that an export was given the name of a GGUF file instead of a directory.
+	ErrOutIsFile = errors.New("expected a directory")
 )
 
 // Check returns an error if the options contradict each other.
@@ -108,10 +111,11 @@ func (o ExportOptions) Check() error {
 // meansGGUF matches wrong format names by which a user probably means GGUF, such as "q4_k_m" or "ollama".
 var meansGGUF = regexp.MustCompile(`(?i)^i?q\d|llama|gguf|ggml`)
 
-// Export writes a trained model in a format that other programs can load. The model is given by name: the directory of
-// a run, an adapter or a full model, or a name on the Hub. name may be "" if o.Store is set. A run that has not written
-// its trained model yet is exported from its checkpoint.
-func Export(ctx context.Context, env run.Env, name string, o ExportOptions) (ExportResult, error) {
+// Export writes a model in the format [Native], [Merged] or [GGUF]. name is anything that [Open] accepts, or ""
+// if the options name a checkpoint store. A run that has no result yet is exported from its checkpoint.
+//
+// Export overwrites an earlier export, but no other directory.
+func Export(ctx context.Context, env Env, name string, o ExportOptions) (ExportResult, error) {
 	if err := o.Check(); err != nil {
 		return ExportResult{}, job.BadInput(err)
 	}
@@ -147,7 +151,7 @@ func Export(ctx context.Context, env run.Env, name string, o ExportOptions) (Exp
 // exporter is an export in progress.
 type exporter struct {
 	ExportOptions
-	env run.Env
+	env Env
 	dir string   // the model's or the run's directory, or "" if only a store is given
 	run *run.Run // nil if dir contains no run.json
 }
@@ -179,12 +183,12 @@ func (x exporter) write(ctx context.Context) (ExportResult, error) {
 	}
 
 	if isModel {
-		return x.merge(ctx, x.dir, Probes{Like: x.dir})
+		return x.merge(ctx, x.dir, predict.Probes{Like: x.dir})
 	}
 
 	if x.run != nil && !namesCheckpoint {
 		if result, err := x.run.Result(); err == nil {
-			return x.merge(ctx, result, Probes{Like: result})
+			return x.merge(ctx, result, predict.Probes{Like: result})
 		}
 	}
 	return x.mergeCheckpoint(ctx)
@@ -230,13 +234,13 @@ func (x exporter) mergeCheckpoint(ctx context.Context) (ExportResult, error) {
 		return ExportResult{}, err
 	}
 
-	merged, err := x.merge(ctx, temporary, Probes{File: spec.Probes})
+	merged, err := x.merge(ctx, temporary, predict.Probes{File: spec.Probes})
 	merged.Step = saved.Step
 	return merged, err
 }
 
 // merge writes the adapter or the full model in a directory as Merged or as GGUF.
-func (x exporter) merge(ctx context.Context, result string, probes Probes) (ExportResult, error) {
+func (x exporter) merge(ctx context.Context, result string, probes predict.Probes) (ExportResult, error) {
 	var write func(context.Context, string) (export.Scaled, error)
 	switch inspect.KindOf(result) {
 	case inspect.Adapter:
@@ -353,14 +357,14 @@ func (x exporter) locateBase(ctx context.Context, recordedBase string) (string, 
 }
 
 // writeReference writes the export's verify.json, unless NoReference is set.
-func (x exporter) writeReference(ctx context.Context, base string, probes Probes) error {
+func (x exporter) writeReference(ctx context.Context, base string, probes predict.Probes) error {
 	if x.NoReference {
 		return nil
 	}
 
 	env := x.env
 	env.Offline = true // Do not download a backend only to compute the test outputs.
-	return WriteReference(ctx, env, x.Out, base, probes)
+	return predict.WriteReference(ctx, env, x.Out, base, probes)
 }
 
 func (x exporter) warn(format string, args ...any) {

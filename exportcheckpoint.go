@@ -1,4 +1,4 @@
-package launch
+package carillon
 
 import (
 	"cmp"
@@ -12,6 +12,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/export"
 	"carillon/job"
+	"carillon/predict"
 	"carillon/run"
 	"carillon/run/report"
 )
@@ -35,7 +36,7 @@ func (x exporter) fromCheckpoint(ctx context.Context) (ExportResult, error) {
 	if !spec.ExportsFullModel() {
 		base = cmp.Or(x.Base, spec.BaseModel)
 	}
-	return exported, x.writeReference(ctx, base, Probes{File: spec.Probes})
+	return exported, x.writeReference(ctx, base, predict.Probes{File: spec.Probes})
 }
 
 // writeCheckpoint exports the job's best checkpoint if the job chooses one, and otherwise its newest. It also sets

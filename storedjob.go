@@ -1,4 +1,4 @@
-package launch
+package carillon
 
 import (
 	"cmp"
@@ -34,8 +34,10 @@ type StoredJob struct {
 
 // StoredJob.Open wraps these errors.
 var (
+	// ErrNoCheckpoints means that a run's checkpoint store is not at the recorded location.
 	ErrNoCheckpoints = errors.New("has no store of checkpoints")
-	ErrWhichJob      = errors.New("holds several jobs")
+	// ErrWhichJob means that a store has several jobs, and none was named.
+	ErrWhichJob = errors.New("holds several jobs")
 )
 
 // Open opens the store and finds the job in it, which must have a checkpoint. runDir may be "" if Store is set.
