@@ -2,13 +2,12 @@
 // that is, the run ends with the same files, scores and report.
 //
 // Train writes the run's record (run.json), and hands the plan to a Runner. The runner uploads the data to the
-// store, submits the job, and then only monitors it: the coordinators make all decisions about the job. The runner
-// exports the final checkpoint from the store, never from a node's memory. This exported model is called the run's
-// result. Train evaluates it with package eval, as a user would.
+// store, submits the job, and then only monitors it: the coordinators make all decisions about the job. Package finish
+// exports the final checkpoint from the store, never from a node's memory, and evaluates it. This exported model is
+// called the run's result.
 //
 // A local job continues while one node and a majority of the coordinators are running. These child processes exit
-// when this process does, even after SIGKILL. Resume then continues from the newest checkpoint. A failed evaluation
-// does not fail the run: the model is kept, and run.json says why it has no scores.
+// when this process does, even after SIGKILL. Resume then continues from the newest checkpoint.
 package launch
 
 import (
@@ -30,6 +29,7 @@ import (
 	"carillon/internal/mlflow"
 	"carillon/job"
 	"carillon/job/recipe"
+	"carillon/launch/finish"
 	"carillon/objstore"
 	"carillon/plan"
 	"carillon/run"
@@ -50,8 +50,12 @@ type Options struct {
 	// Answers is the number of validation prompts for which a language model and its base model generate answers to be
 	// scored. With 0 they generate three short, unscored samples, and with a negative number none.
 	Answers int
-	// OnResult, unless it is nil, receives the evaluation of the trained model. Setting it turns off the sample answers
-	// and the comparison with the base model.
+	// NoBaselines skips the comparison with the base model, and with cheaper models such as TF-IDF.
+	NoBaselines bool
+	// NoDiagnostics skips the answers that the job's metric does not need, the check that answers end, and the curve of
+	// forgetting unless the recipe sets watch_points.
+	NoDiagnostics bool
+	// OnResult, unless it is nil, receives the evaluation of the trained model.
 	OnResult func(*eval.Result)
 	// SavePredictions writes the validation records with their predictions to run.PredictionsFile.
 	SavePredictions bool
@@ -67,10 +71,6 @@ type Options struct {
 	// FreeData frees the plan's records and tokens before step 1 (plan.Plan.FreeData). Set it unless the plan is used again.
 	FreeData bool
 }
-
-// isTrial reports whether the caller compares several runs itself, as a sweep does. Such a run skips the extras of
-// the report, such as sample answers and baselines.
-func (o Options) isTrial() bool { return o.OnResult != nil }
 
 func (o Options) runner() Runner {
 	if o.Runner == nil {
@@ -96,7 +96,7 @@ func Train(ctx context.Context, env run.Env, p *plan.Plan, o Options) (*run.Run,
 	}
 	defer t.finishReporting()
 
-	evaluator, err := newEvaluator(ctx, t)
+	t.evalFiles, err = finish.ReadFiles(ctx, env, t.spec)
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +106,7 @@ func Train(ctx context.Context, env run.Env, p *plan.Plan, o Options) (*run.Run,
 		return nil, err
 	}
 	if err == nil && t.run.Export != "" {
-		err = evaluator.finish(ctx)
+		err = t.evaluate(ctx)
 	}
 
 	err = t.recordOutcome(ctx, err)
@@ -127,8 +127,8 @@ type training struct {
 	attached    bool   // whether this process only waits for a job that an earlier process submitted
 	resumedStep uint64 // the step of the checkpoint from which the job continues
 
-	watched []*eval.Data  // the datasets on which forgetting is measured, in the order of spec.Watched
-	kept    *keptExamples // the examples for the evaluation; nil until t.examples loads them
+	evalFiles finish.Files
+	kept      *finish.Examples // nil until t.examples loads them
 
 	mlflow   *mlflow.Config  // nil unless the run reports to MLflow
 	reporter *track.Reporter // nil until startReporting is called

@@ -59,7 +59,7 @@ func (mon *monitor) follow(ctx context.Context) error {
 	mon.timeline = timeline
 	mon.followedSince = time.Now()
 	mon.told = map[string]bool{}
-	mon.health = mon.newHealth()
+	mon.health = run.NewHealth(mon.spec)
 
 	// When ctx ends, either return and leave the job running, or ask the job to stop and poll until it has.
 	var detach <-chan struct{}
@@ -270,7 +270,7 @@ func (mon *monitor) noteLostSteps(s api.Status) {
 	switch {
 	case s.Generation != mon.status.Generation:
 		mon.resumedStep = min(mon.resumedStep, s.SavedStep)
-		mon.health = mon.newHealth()
+		mon.health = run.NewHealth(mon.spec)
 		mon.highestStep = s.Step
 	case hasMember && newRoster && s.Step+1 < mon.highestStep:
 		mon.env.Note(fmt.Sprintf(

@@ -40,13 +40,9 @@ func (mon *monitor) export(ctx context.Context) error {
 	}
 
 	name := run.ExportDir(mon.spec)
-	best, err := mon.chooseState(afterStop(ctx))
+	e, err := mon.trained().Export(afterStop(ctx), r.Path(name))
 	if err != nil {
-		return fmt.Errorf("choose the best state by %s: %w", mon.plan.Metric().Key, err)
-	}
-	e, err := mon.exportState(afterStop(ctx), best, r.Path(name))
-	if err != nil {
-		return fmt.Errorf("export: %w", err)
+		return err
 	}
 
 	r.SetExport(name)
@@ -144,16 +140,4 @@ func (mon *monitor) addMetrics() error {
 	return readErr
 }
 
-// keepWarning emits a warning, and records it.
-func (t *training) keepWarning(text string) {
-	t.run.Warnings = append(t.run.Warnings, text)
-	t.env.Emit(run.Warning{Text: text})
-}
-
-func (t *training) newHealth() run.Health {
-	return run.Health{
-		Weighted:    t.spec.ClassWeights != nil,
-		Classifies:  t.spec.TaskType.HasClasses(),
-		ExportsBest: t.spec.LoadBestModelAtEnd || t.spec.MaxLossIncrease > 0,
-	}
-}
+func (t *training) keepWarning(text string) { t.run.Warn(t.env, text) }

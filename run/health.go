@@ -7,6 +7,7 @@ import (
 
 	"gonum.org/v1/gonum/stat"
 
+	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/train"
 )
@@ -34,6 +35,15 @@ type Health struct {
 	best      float64 // lowest validation loss
 	bestStep  uint64  // step with that loss, or 0 before the first evaluation
 	rising    int     // number of clearly worse evaluations since bestStep
+}
+
+// NewHealth returns the monitor for a job.
+func NewHealth(spec job.Spec) Health {
+	return Health{
+		Weighted:    spec.ClassWeights != nil,
+		Classifies:  spec.TaskType.HasClasses(),
+		ExportsBest: spec.LoadBestModelAtEnd || spec.MaxLossIncrease > 0,
+	}
 }
 
 const (

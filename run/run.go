@@ -356,3 +356,9 @@ func (r *Run) TrainedOn(file string) bool {
 		return err == nil && os.SameFile(info, datasetInfo)
 	})
 }
+
+// Warn emits a warning, and adds it to the record.
+func (r *Run) Warn(env Env, text string) {
+	r.Warnings = append(r.Warnings, text)
+	env.Emit(Warning{Text: text})
+}

@@ -136,7 +136,13 @@ func (s *Series) train(ctx context.Context, p *carillon.Plan, until float64) (r 
 		return earlier, outcomes, err
 	}
 
-	o := carillon.TrainOptions{Answers: s.Answers, PauseAfter: pauseOf(p, until), ExportAtDeadline: s.TimeLimit > 0}
+	o := carillon.TrainOptions{
+		Answers:          s.Answers,
+		NoBaselines:      true,
+		NoDiagnostics:    true,
+		PauseAfter:       pauseOf(p, until),
+		ExportAtDeadline: s.TimeLimit > 0,
+	}
 	o.Runner = s.runnerFor(p, earlier.Steps, o.PauseAfter)
 	o.OnResult = func(evaluation *carillon.Result) {
 		outcomes = evaluation

@@ -94,10 +94,9 @@ func Run(ctx context.Context, env carillon.Env, o Options) error {
 		return err
 	}
 
-	// Only the adapter's hash is needed from the second run. Train treats a run with an OnResult callback as a trial,
-	// and saves the time for sample answers and for evaluating the base model. Hence the empty callback.
+	// Only the adapter's hash is needed from the second run.
 	d.note("the same job on 1 node, without failures")
-	one, err := d.train(ctx, p.Recipe, "one", 1, carillon.TrainOptions{OnResult: func(*carillon.Result) {}})
+	one, err := d.train(ctx, p.Recipe, "one", 1, carillon.TrainOptions{NoBaselines: true, NoDiagnostics: true})
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package launch
+package finish
 
 import (
 	"context"
@@ -13,14 +13,14 @@ func (e *evaluator) ensureReference(ctx context.Context) error {
 		return nil
 	}
 
-	e.env.Progress("computing the probes", 0, 0)
+	e.Env.Progress("computing the probes", 0, 0)
 	if err := e.withResult(ctx, e.writeReference); err != nil {
 		e.keepWarning(predict.NoProbesWarning(err))
-		return predict.WriteHashes(e.run.Export, err)
+		return predict.WriteHashes(e.Run.Export, err)
 	}
 	return nil
 }
 
 func (e *evaluator) writeReference(ctx context.Context, m *predict.Model) error {
-	return predict.Prober{Model: m, Probes: e.probes}.WriteReference(ctx)
+	return predict.Prober{Model: m, Probes: e.Files.probes}.WriteReference(ctx)
 }

@@ -1,4 +1,4 @@
-package launch
+package finish
 
 import (
 	"context"
@@ -14,20 +14,34 @@ import (
 	"carillon/run"
 )
 
+// Export writes the job's best checkpoint to dir if the recipe asks for that, and otherwise its newest.
+func (j Job) Export(ctx context.Context, dir string) (export.Result, error) {
+	best, err := j.chooseState(ctx)
+	if err != nil {
+		return export.Result{}, fmt.Errorf("choose the best state by %s: %w", j.Metric.Key, err)
+	}
+
+	result, err := j.exportState(ctx, best, dir)
+	if err != nil {
+		return export.Result{}, fmt.Errorf("export: %w", err)
+	}
+	return result, nil
+}
+
 // exportState exports the named checkpoint to dir. An empty name selects the newest checkpoint, or the one with the
 // lowest validation loss if the recipe asks for that.
-func (t *training) exportState(ctx context.Context, name, dir string) (export.Result, error) {
-	r := t.run
-	j := export.Job{ID: r.Job, Identity: r.Identity, Step: r.Steps, State: name, Progress: t.env.Progress}
-	return export.FromStore(ctx, t.store, j, dir, t.spec.BaseModel)
+func (j Job) exportState(ctx context.Context, name, dir string) (export.Result, error) {
+	r := j.Run
+	stored := export.Job{ID: r.Job, Identity: r.Identity, Step: r.Steps, State: name, Progress: j.Env.Progress}
+	return export.FromStore(ctx, j.Store, stored, dir, j.Spec.BaseModel)
 }
 
 // storedStates returns the run's checkpoints whose steps satisfy wanted, earliest first. A step that was saved again
 // after a rollback has the same bits, and is returned only once. After an error, the list may be incomplete.
-func (t *training) storedStates(ctx context.Context, wanted func(step uint64) bool) ([]checkpoint.Manifest, error) {
-	all, err := checkpoint.List(ctx, t.store, t.run.Job)
+func (j Job) storedStates(ctx context.Context, wanted func(step uint64) bool) ([]checkpoint.Manifest, error) {
+	all, err := checkpoint.List(ctx, j.Store, j.Run.Job)
 	all = slices.DeleteFunc(all, func(m checkpoint.Manifest) bool {
-		return m.Identity != t.run.Identity || m.Step > t.run.Steps || !wanted(m.Step)
+		return m.Identity != j.Run.Identity || m.Step > j.Run.Steps || !wanted(m.Step)
 	})
 
 	slices.SortStableFunc(all, func(a, b checkpoint.Manifest) int { return int(a.Step) - int(b.Step) })
@@ -39,10 +53,10 @@ func (t *training) storedStates(ctx context.Context, wanted func(step uint64) bo
 //
 // If shareWith is a loaded adapter, the new model reuses its base weights and compiled programs, and is closed
 // with it. shareWith may be nil.
-func (t *training) openState(
+func (j Job) openState(
 	ctx context.Context, state checkpoint.Manifest, shareWith *predict.Model,
 ) (m *predict.Model, release func(), err error) {
-	dir := t.run.Path(".state")
+	dir := j.Run.Path(".state")
 	removeDir := func() { _ = os.RemoveAll(dir) }
 	defer func() {
 		if err != nil {
@@ -50,7 +64,7 @@ func (t *training) openState(
 		}
 	}()
 
-	if _, err := t.exportState(ctx, state.Name(), dir); err != nil {
+	if _, err := j.exportState(ctx, state.Name(), dir); err != nil {
 		return nil, nil, err
 	}
 
@@ -59,7 +73,7 @@ func (t *training) openState(
 		return m, removeDir, err
 	}
 
-	m, err = predict.Open(ctx, t.env, dir)
+	m, err = predict.Open(ctx, j.Env, dir)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -74,44 +88,44 @@ func (t *training) openState(
 // chooseState scores the candidate checkpoints by metric_for_best_model, records the scores in the run, and returns
 // the name of the best. Ties go to the lower loss, and then to the earlier checkpoint. It returns "" if the job
 // exports its last checkpoint, or chooses by the loss.
-func (t *training) chooseState(ctx context.Context) (name string, err error) {
-	if !t.spec.ChoosesByScore() {
+func (j Job) chooseState(ctx context.Context) (name string, err error) {
+	if !j.Spec.ChoosesByScore() {
 		return "", nil
 	}
 
-	states, err := t.evaluatedStates(ctx)
+	states, err := j.evaluatedStates(ctx)
 	if err != nil {
 		return "", err
 	}
-	d, err := t.validation(ctx)
+	d, err := j.validation(ctx)
 	if err != nil {
 		return "", err
 	}
 
-	choice := &run.Choice{Metric: t.plan.Metric().Key}
+	choice := &run.Choice{Metric: j.Metric.Key}
 	for i, state := range states {
-		t.env.Progress("scoring the checkpoints", i, len(states))
-		scored, err := t.scoreState(ctx, state, d)
+		j.Env.Progress("scoring the checkpoints", i, len(states))
+		scored, err := j.scoreState(ctx, state, d)
 		if err != nil {
 			return "", fmt.Errorf("step %d: %w", state.Step, err)
 		}
 		choice.States = append(choice.States, scored)
 	}
 
-	t.run.Choice = choice
+	j.Run.Choice = choice
 	return choice.Best().Checkpoint, nil
 }
 
 // scoreState computes a checkpoint's metric_for_best_model on the validation set d.
-func (t *training) scoreState(ctx context.Context, state checkpoint.Manifest, d *eval.Data) (run.ScoredState, error) {
-	m, release, err := t.openState(ctx, state, nil)
+func (j Job) scoreState(ctx context.Context, state checkpoint.Manifest, d *eval.Data) (run.ScoredState, error) {
+	m, release, err := j.openState(ctx, state, nil)
 	if err != nil {
 		return run.ScoredState{}, err
 	}
 	defer release()
 
-	metric := t.plan.Metric()
-	result, err := eval.EvaluateData(ctx, m, d, eval.Options{FitThreshold: true}.For(metric, t.Answers))
+	metric := j.Metric
+	result, err := eval.EvaluateData(ctx, m, d, eval.Options{FitThreshold: true}.For(metric, j.Answers))
 	if err != nil {
 		return run.ScoredState{}, err
 	}
@@ -120,21 +134,21 @@ func (t *training) scoreState(ctx context.Context, state checkpoint.Manifest, d 
 
 // evaluatedStates returns the candidates for the best checkpoint. It is an error if one is missing from the store,
 // because choosing among the rest could export a different model than a repeat of the job would.
-func (t *training) evaluatedStates(ctx context.Context) ([]checkpoint.Manifest, error) {
-	steps := t.spec.TotalSteps(t.data.train)
+func (j Job) evaluatedStates(ctx context.Context) ([]checkpoint.Manifest, error) {
+	steps := j.TotalSteps
 	isCandidate := func(step uint64) bool {
-		return step == t.run.Steps || (step > 0 && t.spec.CountsForBest(step, steps))
+		return step == j.Run.Steps || (step > 0 && j.Spec.CountsForBest(step, steps))
 	}
 
 	want := 0
-	for step := range t.run.Steps {
+	for step := range j.Run.Steps {
 		if isCandidate(step + 1) {
 			want++
 		}
 	}
 
 	// An error from listing the store matters only if a candidate is missing.
-	states, err := t.storedStates(ctx, isCandidate)
+	states, err := j.storedStates(ctx, isCandidate)
 	if len(states) < want {
 		return nil, errors.Join(fmt.Errorf(
 			"the store has %d of the %d evaluated checkpoints; resume with metric_for_best_model: loss, or train the job again",

@@ -1,4 +1,4 @@
-package launch
+package finish
 
 import (
 	"context"
@@ -16,34 +16,17 @@ import (
 	"carillon/run/report"
 )
 
-// evaluator runs after training. It scores the exported model, measures its forgetting, and writes the report.
-// It also writes verify.json, against which `carillon verify` checks a copy of the model.
+// evaluator is the evaluation of a job in progress.
 type evaluator struct {
-	*training
-	probes         []predict.Probe // the test inputs whose outputs verify.json records
-	wroteReference bool            // whether verify.json has been written
+	Job
+	wroteReference bool // whether verify.json has been written
 }
 
-// newEvaluator reads the files listed under the recipe keys "probes" and "watch". Call it before training, so that an
-// invalid file is rejected early.
-func newEvaluator(ctx context.Context, t *training) (*evaluator, error) {
-	probes, err := predict.ReadProbes(ctx, t.env, t.spec.Probes, t.spec.TaskType, t.spec.Input)
-	if err != nil {
-		return nil, err
-	}
-
-	e := &evaluator{training: t, probes: probes}
-	if err := e.readWatched(ctx); err != nil {
-		return nil, err
-	}
-	return e, nil
-}
-
-// finish evaluates the exported model, checks the loss curve for problems, and writes the report. It saves run.json
-// first, because the evaluation may take long.
-func (e *evaluator) finish(ctx context.Context) error {
-	r := e.run
-	r.State = e.stateWithResult()
+// Evaluate scores the exported model, measures its forgetting, checks the loss curve for problems, and writes verify.json
+// and the report. It saves run.json first, because the evaluation may take long. The caller must save it again.
+func (j Job) Evaluate(ctx context.Context) error {
+	e := &evaluator{Job: j}
+	r := e.Run
 	r.Ended = time.Now()
 
 	curve, curveErr := r.Curve()
@@ -52,10 +35,6 @@ func (e *evaluator) finish(ctx context.Context) error {
 		return err
 	}
 
-	// A run's time limit does not apply to its evaluation.
-	if e.ExportAtDeadline {
-		ctx = context.WithoutCancel(ctx)
-	}
 	if err := e.evaluate(ctx); err != nil {
 		r.NotEvaluated = err.Error()
 	}
@@ -64,15 +43,15 @@ func (e *evaluator) finish(ctx context.Context) error {
 		return fmt.Errorf("the result is in %s, but its hashes cannot be written: %w", r.Export, err)
 	}
 
-	r.Warnings = append(r.Warnings, e.newHealth().Of(curve, e.spec.TotalSteps(e.data.train))...)
+	r.Warnings = append(r.Warnings, run.NewHealth(e.Spec).Of(curve, e.TotalSteps)...)
 	for _, text := range r.ObjectiveWarnings(curve) {
 		e.keepWarning(text)
 	}
 
 	training := report.Training{
 		Record:     r.Record,
-		Spec:       e.spec,
-		Width:      e.plan.Base.Width,
+		Spec:       e.Spec,
+		Width:      e.Base.Width,
 		Curve:      curve,
 		RecipePath: r.Path(r.Files.Recipe),
 	}
@@ -88,8 +67,8 @@ func (e *evaluator) finish(ctx context.Context) error {
 
 // evaluate evaluates the export on the validation examples, if there are any, and measures what it has forgotten.
 func (e *evaluator) evaluate(ctx context.Context) error {
-	if e.data.validation == 0 {
-		_ = e.readSource(ctx) // This only describes the data in run.json, so a failure is harmless.
+	if !e.HasValidation {
+		_, _ = e.Examples(ctx) // This only describes the data in run.json, so a failure is harmless.
 		e.watchAlone(ctx)
 		return nil
 	}
@@ -97,13 +76,13 @@ func (e *evaluator) evaluate(ctx context.Context) error {
 		return err
 	}
 
-	e.env.Progress("evaluating the result", 0, 0)
+	e.Env.Progress("evaluating the result", 0, 0)
 	d, err := e.validation(ctx)
 	if err != nil {
 		return err
 	}
 
-	m, err := predict.Open(ctx, e.env, e.run.Export)
+	m, err := predict.Open(ctx, e.Env, e.Run.Export)
 	if err != nil {
 		return err
 	}
@@ -137,7 +116,7 @@ func (e *evaluator) withResult(ctx context.Context, fn func(context.Context, *pr
 		return err
 	}
 
-	m, err := predict.Open(ctx, e.env, e.run.Export)
+	m, err := predict.Open(ctx, e.Env, e.Run.Export)
 	if err != nil {
 		return err
 	}
@@ -147,7 +126,7 @@ func (e *evaluator) withResult(ctx context.Context, fn func(context.Context, *pr
 
 // checkCopiesFit returns an error if the given number of copies of the model do not fit into this machine's memory.
 func (e *evaluator) checkCopiesFit(copies int64) error {
-	return predict.CheckFits(copies * e.plan.Base.TotalBytes)
+	return predict.CheckFits(copies * e.Base.TotalBytes)
 }
 
 // run.json lists at most this many wrong predictions and generated answers.
@@ -165,14 +144,14 @@ const (
 // evalOptions returns the options for evaluating on the validation set, mainly how many answers to generate.
 func (e *evaluator) evalOptions() eval.Options {
 	switch {
-	case e.spec.IsFitted():
-		return eval.Options{FeatureCache: run.FeatureCache(e.spec)}
-	case e.plan.Metric().OfAnswers:
-		return eval.Options{}.For(e.plan.Metric(), e.Answers)
-	case e.isTrial(), e.spec.TaskType == tasks.GRPO:
+	case e.Spec.IsFitted():
+		return eval.Options{FeatureCache: run.FeatureCache(e.Spec)}
+	case e.Metric.OfAnswers:
+		return eval.Options{}.For(e.Metric, e.Answers)
+	case e.NoDiagnostics, e.Spec.TaskType == tasks.GRPO:
 		return eval.Options{}
 	case e.Answers == 0:
-		return eval.Options{Answers: sampleAnswers, MaxNewTokens: min(sampleAnswerTokens, e.spec.Input.AnswerLength)}
+		return eval.Options{Answers: sampleAnswers, MaxNewTokens: min(sampleAnswerTokens, e.Spec.Input.AnswerLength)}
 	}
 	return eval.Options{Answers: e.Answers}
 }
@@ -180,20 +159,20 @@ func (e *evaluator) evalOptions() eval.Options {
 // score copies the evaluation of the model m on the validation set d into the run's record, and adds the scores of
 // the baselines. Failures become warnings.
 func (e *evaluator) score(ctx context.Context, m *predict.Model, d *eval.Data, result *eval.Result) {
-	r := e.run
+	r := e.Run
 	r.Mistakes = result.Mistakes(keptMistakes)
 	r.Samples = result.Samples(keptSamples)
-	if !e.isTrial() {
+	if !e.NoDiagnostics {
 		e.checkEndings(ctx, m, result)
 	}
 
 	// Replace the validation loss measured during training with that of the exported model. Embedding models and
 	// rerankers are the exception: package eval defines their loss differently, so it would not match the loss curve.
 	if r.ValidationLoss == nil || !eval.HasOwnLoss(m.Task) {
-		r.ValidationLoss = new(result.StandardizedLoss(e.spec.TargetScale))
+		r.ValidationLoss = new(result.StandardizedLoss(e.Spec.TargetScale))
 	}
 
-	if !e.isTrial() {
+	if !e.NoBaselines {
 		e.compare(ctx, m, d, result)
 	}
 
@@ -210,7 +189,7 @@ func (e *evaluator) score(ctx context.Context, m *predict.Model, d *eval.Data, r
 
 // compare adds the scores of the base model and of the baselines to result, as far as they apply to the task.
 func (e *evaluator) compare(ctx context.Context, m *predict.Model, d *eval.Data, result *eval.Result) {
-	if predict.StartsTrained(m.Task, e.spec.BaseModel) && !e.spec.ReinitWeights {
+	if predict.StartsTrained(m.Task, e.Spec.BaseModel) && !e.Spec.ReinitWeights {
 		untuned, err := e.scoreBase(ctx, m, d)
 		if err != nil {
 			e.keepWarning("the base model is not evaluated: " + err.Error())
@@ -218,7 +197,7 @@ func (e *evaluator) compare(ctx context.Context, m *predict.Model, d *eval.Data,
 		result.Untuned = untuned
 	}
 
-	if m.Task.HasLabels() || e.spec.InitFrom != "" {
+	if m.Task.HasLabels() || e.Spec.InitFrom != "" {
 		e.addBaselines(ctx, m, d, result)
 	}
 }
@@ -239,11 +218,13 @@ func (e *evaluator) checkEndings(ctx context.Context, m *predict.Model, result *
 // addBaselines adds the scores of three baselines to result: TF-IDF, a linear model on the frozen base model, and
 // the model before fine-tuning.
 func (e *evaluator) addBaselines(ctx context.Context, m *predict.Model, d *eval.Data, result *eval.Result) {
-	e.env.Progress("fitting the baselines", 0, 0)
+	examples, _ := e.Examples(ctx) // d is a part of them, so they have been read.
+
+	e.Env.Progress("fitting the baselines", 0, 0)
 	baselines := eval.Baselines{
 		Model:      m,
-		Parameters: e.plan.Base.Total,
-		Training:   e.kept.trainingSample,
+		Parameters: e.Base.Total,
+		Training:   examples.trainingSample,
 		Validation: d,
 		Result:     result,
 	}
@@ -258,7 +239,7 @@ func (e *evaluator) addBaselines(ctx context.Context, m *predict.Model, d *eval.
 // addPretrainedBaselines adds the baselines that need the pretrained weights. A job that trained from random weights
 // skips them.
 func (e *evaluator) addPretrainedBaselines(ctx context.Context, baselines *eval.Baselines) error {
-	if e.spec.ReinitWeights {
+	if e.Spec.ReinitWeights {
 		return nil
 	}
 	if baselines.Model.IsFull && e.checkCopiesFit(2) != nil {
@@ -271,7 +252,7 @@ func (e *evaluator) addPretrainedBaselines(ctx context.Context, baselines *eval.
 }
 
 func (e *evaluator) savePredictions(result *eval.Result) error {
-	f, err := durable.Create(e.run.Path(run.PredictionsFile), 0o644)
+	f, err := durable.Create(e.Run.Path(run.PredictionsFile), 0o644)
 	if err != nil {
 		return err
 	}
@@ -284,7 +265,7 @@ func (e *evaluator) savePredictions(result *eval.Result) error {
 		return err
 	}
 
-	e.run.Files.Predictions = run.PredictionsFile
+	e.Run.Files.Predictions = run.PredictionsFile
 	return nil
 }
 
@@ -307,9 +288,9 @@ func (e *evaluator) scoreBase(ctx context.Context, m *predict.Model, d *eval.Dat
 		return nil, err
 	}
 
-	e.run.BaseScores = e.scoresOf(result)
-	for i, s := range result.Samples(len(e.run.Samples)) {
-		e.run.Samples[i].Base = s.Output
+	e.Run.BaseScores = e.scoresOf(result)
+	for i, s := range result.Samples(len(e.Run.Samples)) {
+		e.Run.Samples[i].Base = s.Output
 	}
 	return result, nil
 }
@@ -318,10 +299,10 @@ func (e *evaluator) scoreBase(ctx context.Context, m *predict.Model, d *eval.Dat
 // not scored.
 func (e *evaluator) scoresOf(result *eval.Result) *metrics.Scores {
 	scored := *result
-	scored.Metric = e.plan.Metric().Key
+	scored.Metric = e.Metric.Key
 	scored.Outcomes = slices.Clone(result.Outcomes)
 
-	scoresAnswers := e.Answers > 0 || e.plan.Metric().OfAnswers
+	scoresAnswers := e.Answers > 0 || e.Metric.OfAnswers
 	if !scoresAnswers {
 		for i := range scored.Outcomes {
 			scored.Outcomes[i].Answered = false

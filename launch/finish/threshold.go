@@ -1,4 +1,4 @@
-package launch
+package finish
 
 import (
 	"cmp"
@@ -12,7 +12,7 @@ import (
 
 // lacksThreshold reports whether the trained model is a classifier that still needs its decision threshold.
 func (e *evaluator) lacksThreshold() bool {
-	return e.spec.TaskType.HasThreshold(e.spec.Labels) && e.run.Threshold == 0
+	return e.Spec.TaskType.HasThreshold(e.Spec.Labels) && e.Run.Threshold == 0
 }
 
 // storeThreshold saves a decision threshold in the files of the model m. chosenOn names the data that it was tuned
@@ -25,9 +25,9 @@ func (e *evaluator) storeThreshold(m *predict.Model, threshold float64, chosenOn
 		return err
 	}
 
-	e.run.Threshold = threshold
-	if e.spec.ChoosesThreshold() && threshold != job.DefaultThreshold {
-		e.env.Note(fmt.Sprintf("the threshold %g was chosen on %s, and is stored with the model", threshold, chosenOn))
+	e.Run.Threshold = threshold
+	if e.Spec.ChoosesThreshold() && threshold != job.DefaultThreshold {
+		e.Env.Note(fmt.Sprintf("the threshold %g was chosen on %s, and is stored with the model", threshold, chosenOn))
 	}
 	return nil
 }
@@ -40,15 +40,15 @@ func (e *evaluator) ensureThreshold(ctx context.Context) {
 	}
 
 	err := e.withResult(ctx, func(ctx context.Context, m *predict.Model) error {
-		if !e.spec.ChoosesThreshold() {
-			return e.storeThreshold(m, cmp.Or(e.spec.Threshold, job.DefaultThreshold), "")
+		if !e.Spec.ChoosesThreshold() {
+			return e.storeThreshold(m, cmp.Or(e.Spec.Threshold, job.DefaultThreshold), "")
 		}
 
-		kept, err := e.examples(ctx)
+		kept, err := e.Examples(ctx)
 		if err != nil {
 			return err
 		}
-		threshold, err := eval.ChooseThreshold(ctx, m, e.spec, kept.trainingSample)
+		threshold, err := eval.ChooseThreshold(ctx, m, e.Spec, kept.trainingSample)
 		if err != nil {
 			return err
 		}

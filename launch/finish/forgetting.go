@@ -1,4 +1,4 @@
-package launch
+package finish
 
 import (
 	"cmp"
@@ -18,21 +18,6 @@ import (
 	"carillon/run/report"
 )
 
-// readWatched reads the watched files: the datasets in the recipe key watch, on which forgetting is measured.
-func (e *evaluator) readWatched(ctx context.Context) error {
-	for _, file := range e.spec.Watched() {
-		d, err := eval.ReadWatched(ctx, e.env, e.spec, file)
-		if err != nil {
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			return job.BadInput(fmt.Errorf("watch: %w", err))
-		}
-		e.watched = append(e.watched, d)
-	}
-	return nil
-}
-
 // watchAlone loads the trained model only to measure its forgetting. It is for runs without a validation set.
 func (e *evaluator) watchAlone(ctx context.Context) {
 	if !e.measuresForgetting() {
@@ -45,7 +30,7 @@ func (e *evaluator) watchAlone(ctx context.Context) {
 }
 
 func (e *evaluator) measuresForgetting() bool {
-	return len(e.watched) > 0 && e.run.State != job.Paused
+	return len(e.Files.watched) > 0 && e.Run.State != job.Paused
 }
 
 func (e *evaluator) warnUnwatched(err error) {
@@ -63,14 +48,14 @@ func (e *evaluator) watchForgetting(ctx context.Context, m *predict.Model) error
 		return nil
 	}
 
-	e.env.Progress("measuring forgetting", 0, 0)
+	e.Env.Progress("measuring forgetting", 0, 0)
 	start, err := e.openStart(ctx, m)
 	if err != nil {
 		return err
 	}
 
-	watches := make([]*eval.Watch, len(e.watched))
-	for i, file := range e.spec.Watched() {
+	watches := make([]*eval.Watch, len(e.Files.watched))
+	for i, file := range e.Spec.Watched() {
 		if watches[i], err = e.watchFile(ctx, m, start, i); err != nil {
 			return fmt.Errorf("%s: %w", file, err)
 		}
@@ -96,12 +81,12 @@ func (e *evaluator) openStart(ctx context.Context, m *predict.Model) (start *pre
 	}
 
 	switch {
-	case e.spec.InitFrom != "":
-		start, err = m.OpenBeside(ctx, e.spec.InitFrom)
-	case predict.StartsTrained(m.Task, e.spec.BaseModel):
+	case e.Spec.InitFrom != "":
+		start, err = m.OpenBeside(ctx, e.Spec.InitFrom)
+	case predict.StartsTrained(m.Task, e.Spec.BaseModel):
 		start, err = m.Base(ctx)
-	case model.IsTuned(e.spec.BaseModel), sentence.HasClassifier(e.spec.BaseModel):
-		start, err = m.OpenBeside(ctx, e.spec.BaseModel)
+	case model.IsTuned(e.Spec.BaseModel), sentence.HasClassifier(e.Spec.BaseModel):
+		start, err = m.OpenBeside(ctx, e.Spec.BaseModel)
 	}
 	if err != nil {
 		return nil, err
@@ -116,7 +101,7 @@ func (e *evaluator) openStart(ctx context.Context, m *predict.Model) (start *pre
 // watchFile measures and records the forgetting of m on the i-th watched file. The returned Watch can measure
 // other checkpoints on the same records.
 func (e *evaluator) watchFile(ctx context.Context, m, start *predict.Model, i int) (*eval.Watch, error) {
-	file := e.spec.Watched()[i]
+	file := e.Spec.Watched()[i]
 	o := eval.Options{Answers: e.Answers}
 	if file == job.WatchGeneral {
 		// "watch: general" selects built-in prompts that have many right answers. Comparing generated text with just
@@ -124,7 +109,7 @@ func (e *evaluator) watchFile(ctx context.Context, m, start *predict.Model, i in
 		o.Answers = 0
 	}
 
-	w, err := eval.NewWatch(ctx, m, start, e.watched[i], e.spec.WatchTokens)
+	w, err := eval.NewWatch(ctx, m, start, e.Files.watched[i], e.Spec.WatchTokens)
 	if err != nil {
 		return nil, err
 	}
@@ -134,25 +119,25 @@ func (e *evaluator) watchFile(ctx context.Context, m, start *predict.Model, i in
 	}
 
 	f.File = file
-	f.Step = cmp.Or(e.run.BestStep, e.run.Steps)
-	e.run.Forgetting = append(e.run.Forgetting, f)
+	f.Step = cmp.Or(e.Run.BestStep, e.Run.Steps)
+	e.Run.Forgetting = append(e.Run.Forgetting, f)
 
 	e.warnOfTrained(ctx, file, i)
-	if warning := report.ForgettingWarning(e.spec.Objective, e.spec.Tuning, e.spec.WatchLimit, f); warning != "" {
+	if warning := report.ForgettingWarning(e.Spec.Objective, e.Spec.Tuning, e.Spec.WatchLimit, f); warning != "" {
 		e.keepWarning(warning)
 	}
 	return w, nil
 }
 
 // addUnquantized also compares a language model with the unquantized base model, if training used a quantized one.
-// The change in loss then includes the damage from quantization. Trials of a study skip this.
+// The change in loss then includes the damage from quantization.
 func (e *evaluator) addUnquantized(ctx context.Context, m *predict.Model) error {
-	if m.BaseBits == 0 || m.Task.HasHead() || e.spec.InitFrom != "" || e.isTrial() {
+	if m.BaseBits == 0 || m.Task.HasHead() || e.Spec.InitFrom != "" || e.NoBaselines {
 		return nil
 	}
 
-	float32Model := 4 * int64(e.plan.Base.Total)
-	need := e.plan.Base.TotalBytes + float32Model
+	float32Model := 4 * int64(e.Base.Total)
+	need := e.Base.TotalBytes + float32Model
 	if m.IsFull {
 		need += float32Model
 	}
@@ -165,8 +150,8 @@ func (e *evaluator) addUnquantized(ctx context.Context, m *predict.Model) error 
 		return err
 	}
 
-	for i, d := range e.watched {
-		w, err := eval.NewWatch(ctx, m, original, d, e.spec.WatchTokens)
+	for i, d := range e.Files.watched {
+		w, err := eval.NewWatch(ctx, m, original, d, e.Spec.WatchTokens)
 		if err != nil {
 			return err
 		}
@@ -174,14 +159,14 @@ func (e *evaluator) addUnquantized(ctx context.Context, m *predict.Model) error 
 		if err != nil {
 			return err
 		}
-		e.run.Forgetting[i].Unquantized = &run.Unquantized{Loss: f.Before[metrics.Loss], LossChange: *f.LossChange}
+		e.Run.Forgetting[i].Unquantized = &run.Unquantized{Loss: f.Before[metrics.Loss], LossChange: *f.LossChange}
 	}
 	return nil
 }
 
 // warnOfTrained warns if the model was trained on records of the i-th watched file.
 func (e *evaluator) warnOfTrained(ctx context.Context, file string, i int) {
-	kept, err := e.examples(ctx)
+	kept, err := e.Examples(ctx)
 	if err != nil {
 		return // The job was resumed without its data files, so the overlap is unknown.
 	}
@@ -189,15 +174,14 @@ func (e *evaluator) warnOfTrained(ctx context.Context, file string, i int) {
 	if n := kept.trainedOn[i]; n > 0 {
 		e.keepWarning(fmt.Sprintf(
 			"watch: the model was trained on %s (%d of its %d records), so it forgets more than that file shows; watch another one",
-			file, n, len(e.watched[i].Examples)))
+			file, n, len(e.Files.watched[i].Examples)))
 	}
 }
 
-// addCurves measures forgetting at the job's other stored checkpoints, to show how it grew during training. A trial
-// of a study gets a curve only if its recipe sets watch_points.
+// addCurves measures forgetting at the job's other stored checkpoints, to show how it grew during training.
 func (e *evaluator) addCurves(ctx context.Context, m *predict.Model, watches []*eval.Watch) error {
-	wantsCurve := !e.isTrial() || e.spec.WatchPoints != 0
-	if e.spec.IsFitted() || !wantsCurve {
+	wantsCurve := !e.NoDiagnostics || e.Spec.WatchPoints != 0
+	if e.Spec.IsFitted() || !wantsCurve {
 		return nil
 	}
 
@@ -216,7 +200,7 @@ func (e *evaluator) addCurves(ctx context.Context, m *predict.Model, watches []*
 
 	curves := make([][]run.Drift, len(watches))
 	for k, state := range states {
-		e.env.Progress("measuring forgetting", k, len(states))
+		e.Env.Progress("measuring forgetting", k, len(states))
 		points, err := e.measureCheckpoint(ctx, m, state, watches)
 		if err != nil {
 			return fmt.Errorf("step %d: %w", state.Step, err)
@@ -228,7 +212,7 @@ func (e *evaluator) addCurves(ctx context.Context, m *predict.Model, watches []*
 	}
 
 	for i := range curves {
-		e.setCurve(&e.run.Forgetting[i], curves[i])
+		e.setCurve(&e.Run.Forgetting[i], curves[i])
 	}
 	return nil
 }
@@ -261,7 +245,7 @@ func (e *evaluator) setCurve(f *run.Forgetting, checkpoints []run.Drift) {
 
 	// The curve starts with zero forgetting at step 0. That point is left out for methods such as prompt tuning,
 	// whose untrained adapter already changes the model's output.
-	startsUnchanged := e.spec.InitFrom != "" || !job.MethodNamed(e.spec.Method).ChangesOutput
+	startsUnchanged := e.Spec.InitFrom != "" || !job.MethodNamed(e.Spec.Method).ChangesOutput
 	if f.KL != nil && startsUnchanged {
 		f.Curve = append(f.Curve, run.Drift{Values: f.Before, LossChange: &metrics.Estimate{}, KL: &metrics.Estimate{}})
 	}
@@ -271,19 +255,19 @@ func (e *evaluator) setCurve(f *run.Forgetting, checkpoints []run.Drift) {
 // watchedStates returns the checkpoints at which forgetting is measured. It omits the exported checkpoint, which
 // watchFile has already measured.
 func (e *evaluator) watchedStates(ctx context.Context) ([]checkpoint.Manifest, error) {
-	r := e.run
-	steps := e.spec.TotalSteps(e.data.train)
+	r := e.Run
+	steps := e.TotalSteps
 
 	// Checkpoints of a full model are large, so by default none is saved just for this curve. Use the last few regular
 	// checkpoints instead.
 	const maxStates = 3
-	takesAny := e.spec.ExportsFullModel() && e.spec.WatchPoints == 0
+	takesAny := e.Spec.ExportsFullModel() && e.Spec.WatchPoints == 0
 
 	states, err := e.storedStates(ctx, func(step uint64) bool {
 		if step == 0 || step == cmp.Or(r.BestStep, r.Steps) {
 			return false
 		}
-		return takesAny || e.spec.WatchesState(step, steps) || step == r.Steps
+		return takesAny || e.Spec.WatchesState(step, steps) || step == r.Steps
 	})
 	if err != nil {
 		return nil, err

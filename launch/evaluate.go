@@ -1,0 +1,72 @@
+package launch
+
+import (
+	"context"
+	"runtime/debug"
+
+	"carillon/launch/finish"
+)
+
+// trained describes the job for its export and evaluation.
+func (t *training) trained() finish.Job {
+	return finish.Job{
+		Env:    t.env,
+		Run:    t.run,
+		Spec:   t.spec,
+		Base:   t.plan.Base,
+		Metric: t.plan.Metric(),
+		Store:  t.store,
+
+		TotalSteps:    t.spec.TotalSteps(t.data.train),
+		HasValidation: t.data.validation > 0,
+		Files:         t.evalFiles,
+		Examples:      t.examples,
+
+		Answers:         t.Answers,
+		NoBaselines:     t.NoBaselines,
+		NoDiagnostics:   t.NoDiagnostics,
+		SavePredictions: t.SavePredictions,
+		OnResult:        t.OnResult,
+	}
+}
+
+// evaluate scores the exported model, and writes the report.
+func (t *training) evaluate(ctx context.Context) error {
+	// A run's time limit does not apply to its evaluation.
+	if t.ExportAtDeadline {
+		ctx = context.WithoutCancel(ctx)
+	}
+
+	t.run.State = t.stateWithResult()
+	return t.trained().Evaluate(ctx)
+}
+
+// examples returns the examples for evaluating the job, and caches them. A resumed job may not have read its data
+// files yet, and then does so at the first call.
+func (t *training) examples(ctx context.Context) (*finish.Examples, error) {
+	if t.kept != nil {
+		return t.kept, nil
+	}
+
+	if err := t.readSource(ctx); err != nil {
+		return nil, err
+	}
+	corpus, err := t.plan.Corpus(ctx, t.env)
+	if err != nil {
+		return nil, err
+	}
+
+	t.kept = finish.KeepExamples(corpus, t.spec, t.evalFiles)
+	return t.kept, nil
+}
+
+// freeData frees the plan's records and tokens, except for the kept examples, and returns their memory to the system.
+func (t *training) freeData(ctx context.Context) error {
+	if _, err := t.examples(ctx); err != nil {
+		return err
+	}
+
+	t.plan.FreeData()
+	debug.FreeOSMemory()
+	return nil
+}

@@ -1,0 +1,75 @@
+package finish
+
+import (
+	"context"
+	"fmt"
+
+	"carillon/data"
+	"carillon/data/schema"
+	"carillon/eval"
+	"carillon/job"
+	"carillon/predict"
+	"carillon/run"
+)
+
+// Files holds the files that a recipe names only for the evaluation.
+type Files struct {
+	probes  []predict.Probe // the test inputs whose outputs verify.json records
+	watched []*eval.Data    // the datasets on which forgetting is measured, in the order of Spec.Watched
+}
+
+// ReadFiles reads the files in the recipe keys "probes" and "watch". Call it before training, so that an invalid file
+// is rejected early.
+func ReadFiles(ctx context.Context, env run.Env, spec job.Spec) (Files, error) {
+	probes, err := predict.ReadProbes(ctx, env, spec.Probes, spec.TaskType, spec.Input)
+	if err != nil {
+		return Files{}, err
+	}
+
+	files := Files{probes: probes}
+	for _, file := range spec.Watched() {
+		d, err := eval.ReadWatched(ctx, env, spec, file)
+		if err != nil {
+			if ctx.Err() != nil {
+				return Files{}, ctx.Err()
+			}
+			return Files{}, job.BadInput(fmt.Errorf("watch: %w", err))
+		}
+		files.watched = append(files.watched, d)
+	}
+	return files, nil
+}
+
+// Examples is the part of the dataset that stays in memory for the evaluation after training. The evaluation
+// thus need not read the data files again, which may have changed in the meantime.
+type Examples struct {
+	validation     *eval.Data
+	validationErr  error            // why validation could not be built
+	trainingSample []schema.Example // what the baselines are fitted to
+	trainedOn      []int            // for each file of the recipe key watch, how many of its records were trained on
+}
+
+// KeepExamples takes what the evaluation needs from a corpus, which may then be freed.
+func KeepExamples(corpus *data.Corpus, spec job.Spec, files Files) *Examples {
+	kept := &Examples{trainingSample: eval.TrainingSample(corpus, spec)}
+	kept.validation, kept.validationErr = eval.Validation(corpus, spec)
+	for _, d := range files.watched {
+		kept.trainedOn = append(kept.trainedOn, corpus.CountTrained(d.Examples))
+	}
+	return kept
+}
+
+// validation returns the validation examples.
+func (j Job) validation(ctx context.Context) (*eval.Data, error) {
+	kept, err := j.Examples(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if kept.validationErr != nil {
+		return nil, kept.validationErr
+	}
+
+	// Return a copy. An evaluation may cache its base model in the Data, which would keep that model in memory.
+	validation := *kept.validation
+	return &validation, nil
+}
