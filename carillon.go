@@ -19,6 +19,11 @@
 // An [*InputError] means that the recipe, the data or the model is wrong. The package prints nothing. It reports
 // progress and warnings to the OnEvent function of the [Env] that you pass.
 //
+// # Stability
+//
+// This package's functions and [Model] are stable. Most other types are aliases, of which only the fields and methods
+// in docs/reference/stability.md are stable.
+//
 // To learn how training works, read docs/internals/design.md, and then train/step.go.
 package carillon
 

@@ -9,6 +9,7 @@ import (
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/launch"
+	"carillon/metrics"
 	"carillon/objstore"
 	"carillon/plan"
 	"carillon/plan/estimate"
@@ -69,6 +70,8 @@ type (
 	NamedModel = predict.NamedModel
 	// Result holds a model's prediction and loss for each evaluated record. Its Scores method computes the metrics.
 	Result = eval.Result
+	// Scores holds the metrics of an evaluation, by name, with their confidence intervals.
+	Scores = metrics.Scores
 	// Prediction is a model's output for one input: a class, labels, a number, an embedding or an answer.
 	Prediction = predict.Prediction
 	// PredictOptions configure generation for a language model.

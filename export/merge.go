@@ -81,7 +81,7 @@ type merger struct {
 
 	// method merges the trained tensors. If it is nil, they replace the base model's tensors.
 	method  methods.Merger
-	trained map[string]safetensors.Tensor
+	trained map[string]methods.Tensor
 	used    map[string]bool // the names of the trained tensors that have been merged so far
 
 	// tensors maps a parameter's name to the name of its tensor in base.
@@ -141,7 +141,7 @@ func newMerger(
 	m := &merger{
 		base:    base,
 		tensors: map[string]string{},
-		trained: map[string]safetensors.Tensor{},
+		trained: map[string]methods.Tensor{},
 		used:    map[string]bool{},
 	}
 
@@ -156,7 +156,7 @@ func newMerger(
 		return nil, nil, err
 	}
 	for _, t := range trained {
-		m.trained[t.Name] = t
+		m.trained[t.Name] = methods.Tensor(t)
 	}
 
 	infos, err := m.planTensors(baseDir, settings)
@@ -374,7 +374,7 @@ func (m *merger) applyMethod(t safetensors.Info, dst []float32) error {
 	}
 
 	inOut := m.traits.Conv1D && !strings.HasPrefix(t.Name, m.traits.LMHead+".")
-	used, err := m.method.Merge(safetensors.Tensor{Name: t.Name, Shape: t.Shape, Data: dst}, inOut, m.trained)
+	used, err := m.method.Merge(methods.Tensor{Name: t.Name, Shape: t.Shape, Data: dst}, inOut, m.trained)
 	if err != nil {
 		return err
 	}
@@ -393,7 +393,7 @@ func (m *merger) quantize(name string, x []float32) {
 }
 
 // replacement returns the trained tensor that replaces a parameter, if there is one.
-func (m *merger) replacement(name string) (safetensors.Tensor, bool) {
+func (m *merger) replacement(name string) (methods.Tensor, bool) {
 	keys := []string{name, peftPrefix + name}
 	if path, ok := strings.CutSuffix(name, ".bias"); ok {
 		keys = append(keys, peftPrefix+path+".base_layer.bias")
@@ -404,7 +404,7 @@ func (m *merger) replacement(name string) (safetensors.Tensor, bool) {
 			return t, true
 		}
 	}
-	return safetensors.Tensor{}, false
+	return methods.Tensor{}, false
 }
 
 // checkUsed returns an error if a trained tensor was not merged.

@@ -4,9 +4,14 @@ import (
 	"fmt"
 	"math"
 	"strings"
-
-	"carillon/internal/safetensors"
 )
+
+// Tensor is a named parameter. Data holds its values in row-major order.
+type Tensor struct {
+	Name  string
+	Shape []int
+	Data  []float32
+}
 
 // Merger is a method that can be merged into the model's own weights, so that the model
 // alone gives the same outputs.
@@ -14,12 +19,12 @@ type Merger interface {
 	// Merge folds the trained tensors that belong to the base parameter w into its values, in place, and
 	// returns the names of the tensors that it has used. inOut is true if the base model stores linear
 	// weights as [in, out].
-	Merge(w safetensors.Tensor, inOut bool, trained map[string]safetensors.Tensor) (used []string, err error)
+	Merge(w Tensor, inOut bool, trained map[string]Tensor) (used []string, err error)
 }
 
 // Merge adds a module's correction to its weight, W + s·B·A. With DoRA it then scales the
 // rows to their trained magnitudes.
-func (l LoRA) Merge(w safetensors.Tensor, inOut bool, trained map[string]safetensors.Tensor) (used []string, err error) {
+func (l LoRA) Merge(w Tensor, inOut bool, trained map[string]Tensor) (used []string, err error) {
 	path, isWeight := strings.CutSuffix(w.Name, ".weight")
 	if !isWeight {
 		return nil, nil
@@ -60,7 +65,7 @@ func (l LoRA) Merge(w safetensors.Tensor, inOut bool, trained map[string]safeten
 }
 
 // correctionFits reports whether the product B·A exists, and has as many inputs and outputs as the weight.
-func correctionFits(w, a, b safetensors.Tensor, inOut bool) bool {
+func correctionFits(w, a, b Tensor, inOut bool) bool {
 	if len(w.Shape) != 2 || len(a.Shape) != 2 || len(b.Shape) != 2 {
 		return false
 	}
@@ -77,7 +82,7 @@ func correctionFits(w, a, b safetensors.Tensor, inOut bool) bool {
 
 // addLoRA returns W + s·B·A in W's layout. Each product is rounded (no fused
 // multiply-add), so that all machines give the same bits.
-func addLoRA(w, a, b safetensors.Tensor, s float64, inOut bool) []float64 {
+func addLoRA(w, a, b Tensor, s float64, inOut bool) []float64 {
 	r := a.Shape[0]
 	in := a.Shape[1]
 	out := b.Shape[0]
@@ -129,7 +134,7 @@ func setRowNorms(w []float64, m []float32, in int, inOut bool) {
 
 // Merge multiplies a parameter by the trained factors. Factors for the outputs scale the weight and the bias;
 // factors for the inputs scale only the weight.
-func (m IA3) Merge(w safetensors.Tensor, inOut bool, trained map[string]safetensors.Tensor) (used []string, err error) {
+func (m IA3) Merge(w Tensor, inOut bool, trained map[string]Tensor) (used []string, err error) {
 	path, isBias := strings.CutSuffix(w.Name, ".bias")
 	path, _ = strings.CutSuffix(path, ".weight")
 	isWeightOrBias := path != w.Name
