@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
 """Compares the speed of Carillon's tokenizer with Hugging Face's tokenizers, on one thread each.
 
-    pip install tokenizers==0.22.2
     python3 test/bench/encode.py [NAME...]
 
 Both encode the same 10 MB (the texts of ../shared/data, repeated), once line by line and once

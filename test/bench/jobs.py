@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
 """The other side of make bench SUITE=jobs (test/bench/jobs.go): transformers and PEFT, with their defaults.
 
-    pip install torch transformers==4.57.6 peft
     python3 test/bench/jobs.py whole DIR <JOB        repeats a run of Carillon with Trainer
     python3 test/bench/jobs.py steps DIR <JOB        whole, but without evaluations and checkpoints
     python3 test/bench/jobs.py loss DIR <JOB         whole, but without dropout; prints a language model's validation loss
@@ -12,6 +11,7 @@ JOB is the JSON of a trainerJob (trainerjob.go): the recipe, and the examples of
 """
 import importlib.metadata
 import json
+import math
 import os
 import sys
 import time
@@ -59,7 +59,7 @@ def train(job, out, whole, dropout):
     if trainable != job["trainable"]:
         sys.exit(f"Trainer would train {trainable} parameters, and Carillon {job['trainable']}")
     collator = t.DataCollatorWithPadding(tokenizer) if spec["task_type"] == "seq_cls" else t.DataCollatorForSeq2Seq(tokenizer)
-    args = arguments(spec, out, len(job["steps"][0]), whole)
+    args = arguments(spec, out, len(rows), len(job["steps"][0]), whole)
     InOrder(model, args, train_dataset=rows, eval_dataset=job["validation"], data_collator=collator, callbacks=[StepLines()]).train()
     model.save_pretrained(os.path.join(out, "result"))
     tokenizer.save_pretrained(os.path.join(out, "result"))
@@ -82,13 +82,18 @@ def load(spec):
     return model, tokenizer
 
 
-def arguments(spec, out, batch, whole):
+def arguments(spec, out, examples, batch, whole):
     """The rows hold all epochs already, so Trainer makes one pass."""
-    same = {key: spec[key] for key in ("learning_rate", "warmup_ratio", "seed", "eval_steps", "save_steps")}
+    same = {key: spec[key] for key in ("learning_rate", "seed", "eval_steps", "save_steps")}
     strategy = "steps" if whole else "no"
+
+    # transformers 5 has no warmup_ratio. This is how transformers 4 converts it to steps.
+    steps = math.ceil(examples / batch)
+    warmup_steps = math.ceil(steps * spec["warmup_ratio"])
+
     return t.TrainingArguments(output_dir=out, per_device_train_batch_size=batch, per_device_eval_batch_size=batch, num_train_epochs=1,
                                lr_scheduler_type=spec["lr_scheduler"], eval_strategy=strategy, save_strategy=strategy,
-                               report_to=[], disable_tqdm=True, use_cpu=True, **same)
+                               warmup_steps=warmup_steps, report_to=[], disable_tqdm=True, use_cpu=True, **same)
 
 
 class InOrder(t.Trainer):
@@ -115,7 +120,8 @@ def chat(name, question):
         if ids[-1] != tokenizer.eos_token_id:
             sys.exit(f"the answer to {question!r} does not end")
         times = clock.times[1:-1]  # without the prompt, and the token that ends the answer
-        print(json.dumps({"seconds": times[-1] - times[0], "pieces": tokenizer.batch_decode(ids[:-1])}), flush=True)
+        pieces = [tokenizer.decode([token]) for token in ids[:-1].tolist()]
+        print(json.dumps({"seconds": times[-1] - times[0], "pieces": pieces}), flush=True)
         if not sys.stdin.readline():
             return
 

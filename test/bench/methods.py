@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
 """Runs steps of a fine-tuning method in PyTorch, one for each line on standard input.
 
-    pip install torch transformers==4.57.6 peft==0.21.2 adapters
     python3 test/bench/methods.py write SHAPE DIR          writes a model with random weights
     python3 test/bench/methods.py step SHAPE METHOD DIR    runs steps on it
     python3 test/bench/methods.py generate DIR PROMPT N    continues a prompt by N tokens
@@ -9,7 +8,7 @@
 make bench runs it in turns with Carillon (test/bench/methods.go), on the same weights and
 tokens. A step is a forward and a backward pass, for method feature only a forward pass. The
 output is JSON lines: first the loss and the number of trained parameters, then the time of
-each step, and last the peak memory of the process.
+each step, and last the peak memory of the process. The method adapter needs transformers 4.
 """
 import json
 import os
@@ -40,7 +39,8 @@ def main():
         return generate(*sys.argv[2:])
     shape, method, directory, rows, length, target, lanes = *sys.argv[2:5], *map(int, sys.argv[5:9])
     torch.set_num_threads(os.cpu_count())
-    step = stepper(shape, method, SHAPES[shape][0].from_pretrained(directory), batch(shape, rows, length, target), lanes)
+    model = SHAPES[shape][0].from_pretrained(directory, dtype=torch.float32)
+    step = stepper(shape, method, model, batch(shape, rows, length, target), lanes)
     report(**step())
     for _ in sys.stdin:
         start, used = time.perf_counter(), time.process_time()
@@ -56,7 +56,8 @@ def write(shape, directory):
 
 
 def generate(directory, prompt, tokens):
-    model, tokenizer = AutoModelForCausalLM.from_pretrained(directory), AutoTokenizer.from_pretrained(directory)
+    model = AutoModelForCausalLM.from_pretrained(directory, dtype=torch.float32)
+    tokenizer = AutoTokenizer.from_pretrained(directory)
     out = model.generate(**tokenizer(prompt, return_tensors="pt"), max_new_tokens=int(tokens), do_sample=False)
     print(tokenizer.decode(out[0]))
 

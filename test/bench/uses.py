@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
 """Measures the tables of docs/guides/use-cases: the default job and its cheap alternatives, on a test set of real data.
 
-    pip install scikit-learn seqeval
     python3 test/bench/uses.py DATA OUT [USE...]
 
 DATA is a folder with clones of the repositories that the pages name. carillon must be in PATH. No training sees the test set:

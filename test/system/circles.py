@@ -2,7 +2,8 @@
 library opens the result, the library trains and Carillon opens the result, and Carillon merges both. Each time both
 compute the loss on the same examples, and the losses must be equal to 1e-4.
 
-usage: circles.py CARILLON MODELS, the program and a folder of models. Needs torch, transformers, peft and adapters."""
+usage: circles.py CARILLON MODELS [--short], the program and a folder of models. Needs torch, transformers, peft and adapters.
+With --short, Carillon trains one result of each of six methods, and the libraries only load them."""
 import json, os, shutil, subprocess, sys, tempfile
 
 import peft, torch, transformers
@@ -38,6 +39,20 @@ PAIRS = [
     ("gpt2 token_cls", "prefix", {"num_virtual_tokens": 5}, peft.PrefixTuningConfig(num_virtual_tokens=5)),
     ("llama token_cls", "ia3", {}, peft.IA3Config(target_modules=["k_proj", "v_proj", "down_proj"], feedforward_modules=["down_proj"])),
 ]
+
+# The model, method and recipe keys of each row of --short. The method feature trains the output layer of a language model,
+# because its classifiers run only in Carillon.
+SHORT = [
+    ("t5", "full", {}),
+    ("gpt2", "feature", {}),
+    ("roberta-cls", "adapter", {}),
+    ("mistral", "prompt", {"num_virtual_tokens": 5}),
+    ("bert-cls", "lora", {"r": 4, "target_modules": ["query", "value"]}),
+    ("llama", "prefix", {"num_virtual_tokens": 5}),
+]
+
+TOLERANCE = 1e-4
+FULL_MODELS = {"full", "feature"}
 MERGED = {"lora", "ia3"}
 TASKS = {"t5": "SEQ_2_SEQ_LM", "bert-cls": "SEQ_CLS", "roberta-cls": "SEQ_CLS", "multi_label": "SEQ_CLS", "token_cls": "TOKEN_CLS"}
 HEADS = {"multi_label": (transformers.AutoModelForSequenceClassification, {"problem_type": "multi_label_classification", "pad_token_id": 0}),
@@ -142,8 +157,8 @@ class Circle:
         """Carillon's loss."""
         return json.loads(carillon("eval", *model, self.data, "--backend", "go", "--json"))["metrics"]["loss"]
 
-    def train_here(self, keys):
-        recipe = {"base_model": self.base, "datasets": [{"path": self.data, "type": self.task}], "method": self.method, "max_steps": 4, "learning_rate": 0.01,
+    def train_here(self, keys, steps=4):
+        recipe = {"base_model": self.base, "datasets": [{"path": self.data, "type": self.task}], "method": self.method, "max_steps": steps, "learning_rate": 0.01,
                   "warmup_ratio": 0, "val_set_size": 0, "lanes": 2, "micro_batch_size": 1, "sequence_len": 48} | ({self.method: keys} if keys else {})
         write(self.folder, "recipe.yaml", recipe)
         out = os.path.join(self.folder, "here")
@@ -151,7 +166,7 @@ class Circle:
 
     def open(self, folder):
         """The library's model with an adapter, or a full model."""
-        if self.method == "full":
+        if self.method in FULL_MODELS:
             return self.model(folder)
         if self.method != "adapter":
             return peft.PeftModel.from_pretrained(self.model(), folder)
@@ -196,6 +211,31 @@ class Circle:
         return losses
 
 
+def short():
+    if not HAS_ADAPTERS:
+        sys.exit("the method adapter needs transformers 4: use the Python of test/python/install minimal")
+
+    failed = False
+    for name, method, keys in SHORT:
+        with tempfile.TemporaryDirectory() as folder:
+            circle = Circle(folder, name, method)
+            result = circle.train_here(keys, steps=12)
+
+            base = circle.loss(circle.model())
+            ours = circle.here(result)
+            theirs = circle.loss(circle.open(result))
+
+        # The losses would also agree if both sides ignored the trained weights.
+        agrees = abs(ours - theirs) <= TOLERANCE
+        learned = base - theirs >= 100 * TOLERANCE
+        ok = agrees and learned
+
+        failed |= not ok
+        print("ok " if ok else "BAD", name, method, f"loss: base model {base:.6f}, Carillon {ours:.6f}, Python {theirs:.6f}", flush=True)
+
+    sys.exit(failed)
+
+
 def main():
     bad = 0
     for name, method, keys, config in PAIRS:
@@ -208,11 +248,14 @@ def main():
             here = circle.both(circle.train_here(keys))
             there, trained = circle.train_there(config)
             there = [trained, *circle.both(there)]
-        ok = all(max(x) - min(x) <= 1e-4 and min(x) < start - 1e-3 for x in (here, there))
+        ok = all(max(x) - min(x) <= TOLERANCE and min(x) < start - 1e-3 for x in (here, there))
         bad += not ok
         print("ok " if ok else "BAD", name, method, f"{start:.5f}; trained here", *(f"{x:.5f}" for x in here), "; there", *(f"{x:.5f}" for x in there), flush=True)
     sys.exit(bad > 0)
 
 
 if __name__ == "__main__":
-    main()
+    if "--short" in sys.argv[3:]:
+        short()
+    else:
+        main()
