@@ -18,6 +18,8 @@ import (
 
 // Kubernetes' own types decode the manifests, and reject unknown keys.
 func TestKubernetesManifests(t *testing.T) {
+	testtool.Long(t) // It builds Kubernetes' types.
+
 	run := func(files ...string) (string, error) {
 		cmd := testtool.Command(t, "go", append([]string{"run", "./k8s"}, files...)...)
 		cmd.Dir = "../test/tools"

@@ -37,7 +37,10 @@ func TestBeamSearchEqualsTransformers(t *testing.T) {
 	}
 
 	t.Run("XLA", func(t *testing.T) {
-		s := startSession(t, openModel(t, backendtest.CPU(t), "t5"), methods.Full{})
+		be := backendtest.CPU(t)
+		longOnXLA(t, be, "t5")
+
+		s := startSession(t, openModel(t, be, "t5"), methods.Full{})
 		openBeams(t, "t5")[0].check(t, s)
 	})
 }

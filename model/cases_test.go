@@ -10,6 +10,7 @@ import (
 
 	"carillon/backend"
 	"carillon/backend/backendtest"
+	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/job/tasks"
@@ -51,6 +52,14 @@ func newCase(model, name string, tuning job.Tuning) refCase {
 // full returns a case of method full; name "base" has only the base model's outputs.
 func full(model, name string) refCase {
 	return newCase(model, name, job.Tuning{Method: "full"})
+}
+
+// longOnXLA makes a test a long one if it compiles a family other than GPT-2, which takes XLA several seconds.
+func longOnXLA(t *testing.T, be *backend.Backend, model string) {
+	t.Helper()
+	if be.Kind() != backend.Go && model != "gpt2" && os.Getenv(allOnXLA) == "" {
+		testtool.Long(t)
+	}
 }
 
 // onXLA makes the case run on both backends.

@@ -80,8 +80,9 @@ func TestAQuantizedBaseGivesTheBitsOfItsExpandedCopy(t *testing.T) {
 		open  func(testing.TB) *backend.Backend
 	}{{"llama", 4, backendtest.CPU}, {"gpt2", 8, backendtest.Go}, {"t5", 4, backendtest.Go}, {"bert-mlm", 8, backendtest.Go}} {
 		t.Run(fmt.Sprint(tt.model, " in ", tt.bits), func(t *testing.T) {
-			dir := filepath.Join("testdata", tt.model)
-			wantExpandedBits(t, tt.open(t), dir, tt.bits)
+			be := tt.open(t)
+			longOnXLA(t, be, tt.model)
+			wantExpandedBits(t, be, filepath.Join("testdata", tt.model), tt.bits)
 		})
 	}
 }

@@ -53,6 +53,7 @@ func TestGreedyTextEqualsTransformers(t *testing.T) {
 				if be.Kind() != backend.Go && !c.xla && os.Getenv(allOnXLA) == "" {
 					t.Skip("another case of the family is on XLA")
 				}
+				longOnXLA(t, be, c.model)
 
 				s := c.start(t, openModel(t, be, c.model), openFixture(t, c.model+"/"+c.name))
 				runs := "generate-" + c.name

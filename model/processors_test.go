@@ -42,10 +42,7 @@ var committedHashes = []struct {
 func TestSameBitsOnAllProcessors(t *testing.T) {
 	for _, c := range committedHashes {
 		backendtest.EachCPU(t, path.Base(c.model), func(t *testing.T, be *backend.Backend) {
-			if path.Dir(c.model) != "." {
-				// These models have several kinds of blocks to compile.
-				testtool.Long(t)
-			}
+			longOnXLA(t, be, c.model)
 			m := openModel(t, be, c.model)
 			length := 40
 			if m.isRecurrent(0) {

@@ -50,6 +50,8 @@ func warning(n Notice) bool { return !n.Leave }
 
 // TestAWS uses AWS's own mock of the service, which requires session tokens (IMDSv2).
 func TestAWS(t *testing.T) {
+	testtool.Long(t) // It builds the mock.
+
 	program := testtool.Build(t, "github.com/aws/amazon-ec2-metadata-mock", "cmd/ec2-metadata-mock")
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
