@@ -20,6 +20,7 @@ check: ## run all that CI runs; STAGES="lint race" chooses among the stages of .
 
 pins: ## check the pinned hashes and defaults of each task and method; UPDATE=1 rewrites them
 	CARILLON_LONG_TESTS=1 go test -count=1 -timeout=30m -run=Pinned ./test/training $(if $(UPDATE),-update)
+	CARILLON_LONG_TESTS=1 go test -count=1 -timeout=30m -run=SameBitsOnAllProcessors ./model
 
 processors: ## check the pinned hashes on emulated Intel, AMD and Arm processors
 	sh .ci/processors

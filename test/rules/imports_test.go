@@ -21,9 +21,10 @@ func matches(patterns, pkg string) bool {
 var detours = []struct {
 	packages, imports, why string
 }{
-	{"cmd/...", "launch plan eval predict model/feature/... shard model predict/infer data",
+	{"cmd/...", "launch launch/finish plan eval predict model/feature/... shard model predict/infer data",
 		"commands use the root package"},
-	{"study/... serve/...", "launch model/feature predict/infer", "they train and open models through the root package"},
+	{"study/... serve/...", "launch launch/finish model/feature predict/infer",
+		"they train and open models through the root package"},
 	{"run/... eval predict/... plan", "cluster/...",
 		"a result does not depend on where it was trained"},
 }

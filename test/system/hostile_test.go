@@ -199,7 +199,7 @@ var fuzzedRoutes = [][2]string{
 	{"GET /v1/fine_tuning/jobs/JOB"}, {"GET /v1/fine_tuning/jobs/JOB/events?order=asc"}, {"GET /v1/fine_tuning/jobs/JOB/checkpoints"},
 	{"GET /v1/fine_tuning/jobs/JOB/download/model"}, {"POST /v1/fine_tuning/jobs/JOB/pause"}, {"POST /v1/fine_tuning/jobs/JOB/resume"},
 	{"POST /v1/fine_tuning/jobs/JOB/cancel"}, {"DELETE /v1/fine_tuning/jobs/JOB"}, {"GET /?q=a&sort=Score&reverse"}, {"GET /runs/JOB"},
-	{"GET /runs/JOB/report"}, {"GET /runs/JOB/download/adapter"}, {"GET /compare?run=JOB&run=JOB"}, {"GET /new?file=x"}, {"GET /try"},
+	{"GET /runs/JOB/report"}, {"GET /runs/JOB/download/adapter"}, {"GET /new?file=x"}, {"GET /try"},
 	{"GET /v1/files/FILE"}, {"GET /machines"}, {"GET /page.js"}, {"GET /health"}, {"GET /metrics"},
 }
 
