@@ -21,7 +21,7 @@
 //
 // # Stability
 //
-// This package's functions and [Model] are stable. Most other types are aliases, of which only the fields and methods
+// This package's functions and [Model] are stable. Of the other types, only the fields and methods
 // in docs/reference/stability.md are stable.
 //
 // To learn how training works, read docs/internals/design.md, and then train/step.go.

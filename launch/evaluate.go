@@ -37,6 +37,10 @@ func (t *training) evaluate(ctx context.Context) error {
 		ctx = context.WithoutCancel(ctx)
 	}
 
+	if t.data.validation == 0 {
+		_ = t.readSource(ctx) // This only describes the data in run.json, so a failure is harmless.
+	}
+
 	t.run.State = t.stateWithResult()
 	return t.trained().Evaluate(ctx)
 }

@@ -115,7 +115,8 @@ func (t *training) fitFeature(ctx context.Context, be *backend.Backend) error {
 // are in a memory-mapped file.
 func predictFit(ctx context.Context, env run.Env, p *plan.Plan) (memory.Prediction, error) {
 	if !p.HasData() {
-		return memory.Prediction{}, job.BadInput(fmt.Errorf("the store has the checkpoints of another job; method %s has none", p.Spec.Method))
+		return memory.Prediction{}, job.BadInput(
+			fmt.Errorf("the store has the checkpoints of another job; method %s has none", p.Spec.Method))
 	}
 
 	choice, err := backend.Choose(ctx, env.TrainingOptions(p.Spec.CPUThreads))

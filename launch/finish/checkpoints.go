@@ -16,29 +16,29 @@ import (
 
 // Export writes the job's best checkpoint to dir if the recipe asks for that, and otherwise its newest.
 func (j Job) Export(ctx context.Context, dir string) (export.Result, error) {
-	best, err := j.chooseState(ctx)
+	best, err := j.chooseCheckpoint(ctx)
 	if err != nil {
-		return export.Result{}, fmt.Errorf("choose the best state by %s: %w", j.Metric.Key, err)
+		return export.Result{}, fmt.Errorf("choose the best checkpoint by %s: %w", j.Metric.Key, err)
 	}
 
-	result, err := j.exportState(ctx, best, dir)
+	result, err := j.exportCheckpoint(ctx, best, dir)
 	if err != nil {
 		return export.Result{}, fmt.Errorf("export: %w", err)
 	}
 	return result, nil
 }
 
-// exportState exports the named checkpoint to dir. An empty name selects the newest checkpoint, or the one with the
+// exportCheckpoint exports the named checkpoint to dir. An empty name selects the newest checkpoint, or the one with the
 // lowest validation loss if the recipe asks for that.
-func (j Job) exportState(ctx context.Context, name, dir string) (export.Result, error) {
+func (j Job) exportCheckpoint(ctx context.Context, name, dir string) (export.Result, error) {
 	r := j.Run
 	stored := export.Job{ID: r.Job, Identity: r.Identity, Step: r.Steps, State: name, Progress: j.Env.Progress}
 	return export.FromStore(ctx, j.Store, stored, dir, j.Spec.BaseModel)
 }
 
-// storedStates returns the run's checkpoints whose steps satisfy wanted, earliest first. A step that was saved again
+// storedCheckpoints returns the run's checkpoints whose steps satisfy wanted, earliest first. A step that was saved again
 // after a rollback has the same bits, and is returned only once. After an error, the list may be incomplete.
-func (j Job) storedStates(ctx context.Context, wanted func(step uint64) bool) ([]checkpoint.Manifest, error) {
+func (j Job) storedCheckpoints(ctx context.Context, wanted func(step uint64) bool) ([]checkpoint.Manifest, error) {
 	all, err := checkpoint.List(ctx, j.Store, j.Run.Job)
 	all = slices.DeleteFunc(all, func(m checkpoint.Manifest) bool {
 		return m.Identity != j.Run.Identity || m.Step > j.Run.Steps || !wanted(m.Step)
@@ -48,12 +48,12 @@ func (j Job) storedStates(ctx context.Context, wanted func(step uint64) bool) ([
 	return slices.CompactFunc(all, func(a, b checkpoint.Manifest) bool { return a.Step == b.Step }), err
 }
 
-// openState exports a checkpoint to a temporary directory, and loads it as a model. The caller must call release
+// openCheckpoint exports a checkpoint to a temporary directory, and loads it as a model. The caller must call release
 // before it opens another checkpoint.
 //
 // If shareWith is a loaded adapter, the new model reuses its base weights and compiled programs, and is closed
 // with it. shareWith may be nil.
-func (j Job) openState(
+func (j Job) openCheckpoint(
 	ctx context.Context, state checkpoint.Manifest, shareWith *predict.Model,
 ) (m *predict.Model, release func(), err error) {
 	dir := j.Run.Path(".state")
@@ -64,7 +64,7 @@ func (j Job) openState(
 		}
 	}()
 
-	if _, err := j.exportState(ctx, state.Name(), dir); err != nil {
+	if _, err := j.exportCheckpoint(ctx, state.Name(), dir); err != nil {
 		return nil, nil, err
 	}
 
@@ -85,15 +85,15 @@ func (j Job) openState(
 	return m, release, nil
 }
 
-// chooseState scores the candidate checkpoints by metric_for_best_model, records the scores in the run, and returns
+// chooseCheckpoint scores the candidate checkpoints by metric_for_best_model, records the scores in the run, and returns
 // the name of the best. Ties go to the lower loss, and then to the earlier checkpoint. It returns "" if the job
 // exports its last checkpoint, or chooses by the loss.
-func (j Job) chooseState(ctx context.Context) (name string, err error) {
+func (j Job) chooseCheckpoint(ctx context.Context) (name string, err error) {
 	if !j.Spec.ChoosesByScore() {
 		return "", nil
 	}
 
-	states, err := j.evaluatedStates(ctx)
+	states, err := j.evaluatedCheckpoints(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -105,7 +105,7 @@ func (j Job) chooseState(ctx context.Context) (name string, err error) {
 	choice := &run.Choice{Metric: j.Metric.Key}
 	for i, state := range states {
 		j.Env.Progress("scoring the checkpoints", i, len(states))
-		scored, err := j.scoreState(ctx, state, d)
+		scored, err := j.scoreCheckpoint(ctx, state, d)
 		if err != nil {
 			return "", fmt.Errorf("step %d: %w", state.Step, err)
 		}
@@ -116,9 +116,9 @@ func (j Job) chooseState(ctx context.Context) (name string, err error) {
 	return choice.Best().Checkpoint, nil
 }
 
-// scoreState computes a checkpoint's metric_for_best_model on the validation set d.
-func (j Job) scoreState(ctx context.Context, state checkpoint.Manifest, d *eval.Data) (run.ScoredState, error) {
-	m, release, err := j.openState(ctx, state, nil)
+// scoreCheckpoint computes a checkpoint's metric_for_best_model on the validation set d.
+func (j Job) scoreCheckpoint(ctx context.Context, state checkpoint.Manifest, d *eval.Data) (run.ScoredState, error) {
+	m, release, err := j.openCheckpoint(ctx, state, nil)
 	if err != nil {
 		return run.ScoredState{}, err
 	}
@@ -132,9 +132,9 @@ func (j Job) scoreState(ctx context.Context, state checkpoint.Manifest, d *eval.
 	return run.ScoredState{Step: state.Step, Checkpoint: state.Name(), Values: result.Scores().Values.Only(metric)}, nil
 }
 
-// evaluatedStates returns the candidates for the best checkpoint. It is an error if one is missing from the store,
+// evaluatedCheckpoints returns the candidates for the best checkpoint. It is an error if one is missing from the store,
 // because choosing among the rest could export a different model than a repeat of the job would.
-func (j Job) evaluatedStates(ctx context.Context) ([]checkpoint.Manifest, error) {
+func (j Job) evaluatedCheckpoints(ctx context.Context) ([]checkpoint.Manifest, error) {
 	steps := j.TotalSteps
 	isCandidate := func(step uint64) bool {
 		return step == j.Run.Steps || (step > 0 && j.Spec.CountsForBest(step, steps))
@@ -148,7 +148,7 @@ func (j Job) evaluatedStates(ctx context.Context) ([]checkpoint.Manifest, error)
 	}
 
 	// An error from listing the store matters only if a candidate is missing.
-	states, err := j.storedStates(ctx, isCandidate)
+	states, err := j.storedCheckpoints(ctx, isCandidate)
 	if len(states) < want {
 		return nil, errors.Join(fmt.Errorf(
 			"the store has %d of the %d evaluated checkpoints; resume with metric_for_best_model: loss, or train the job again",

@@ -68,7 +68,6 @@ func (j Job) Evaluate(ctx context.Context) error {
 // evaluate evaluates the export on the validation examples, if there are any, and measures what it has forgotten.
 func (e *evaluator) evaluate(ctx context.Context) error {
 	if !e.HasValidation {
-		_, _ = e.Examples(ctx) // This only describes the data in run.json, so a failure is harmless.
 		e.watchAlone(ctx)
 		return nil
 	}

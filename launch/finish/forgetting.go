@@ -185,7 +185,7 @@ func (e *evaluator) addCurves(ctx context.Context, m *predict.Model, watches []*
 		return nil
 	}
 
-	states, err := e.watchedStates(ctx)
+	states, err := e.watchedCheckpoints(ctx)
 	if err != nil {
 		return err
 	}
@@ -221,7 +221,7 @@ func (e *evaluator) addCurves(ctx context.Context, m *predict.Model, watches []*
 func (e *evaluator) measureCheckpoint(
 	ctx context.Context, trained *predict.Model, state checkpoint.Manifest, watches []*eval.Watch,
 ) ([]run.Drift, error) {
-	m, release, err := e.openState(ctx, state, trained)
+	m, release, err := e.openCheckpoint(ctx, state, trained)
 	if err != nil {
 		return nil, err
 	}
@@ -252,9 +252,9 @@ func (e *evaluator) setCurve(f *run.Forgetting, checkpoints []run.Drift) {
 	slices.SortFunc(f.Curve, func(a, b run.Drift) int { return cmp.Compare(a.Step, b.Step) })
 }
 
-// watchedStates returns the checkpoints at which forgetting is measured. It omits the exported checkpoint, which
+// watchedCheckpoints returns the checkpoints at which forgetting is measured. It omits the exported checkpoint, which
 // watchFile has already measured.
-func (e *evaluator) watchedStates(ctx context.Context) ([]checkpoint.Manifest, error) {
+func (e *evaluator) watchedCheckpoints(ctx context.Context) ([]checkpoint.Manifest, error) {
 	r := e.Run
 	steps := e.TotalSteps
 
@@ -263,7 +263,7 @@ func (e *evaluator) watchedStates(ctx context.Context) ([]checkpoint.Manifest, e
 	const maxStates = 3
 	takesAny := e.Spec.ExportsFullModel() && e.Spec.WatchPoints == 0
 
-	states, err := e.storedStates(ctx, func(step uint64) bool {
+	states, err := e.storedCheckpoints(ctx, func(step uint64) bool {
 		if step == 0 || step == cmp.Or(r.BestStep, r.Steps) {
 			return false
 		}

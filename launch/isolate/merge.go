@@ -13,7 +13,8 @@ import (
 // mergeFactor estimates the disk space for a merged model and its GGUF file, as a multiple of the base model's size.
 const mergeFactor = 4
 
-// Exporter writes the result of the run in runDir to the directory out, in the format "merged" or "gguf".
+// Exporter writes the result of the run in runDir to the directory out, in the format "merged" or "gguf". The
+// root package provides it, because it imports this one.
 type Exporter func(ctx context.Context, env run.Env, runDir, format, out string) error
 
 // merge is the request of Worker.Merge.

@@ -1,6 +1,7 @@
 // Package memory predicts the host and device memory of a job from its plan, before any weights are loaded.
 //
 // A job that does not fit gets a *TooLargeError, which names the largest item and the setting that reduces it.
+// The package also advises on settings that would make a job faster.
 package memory
 
 import (

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon"
 	"carillon/internal/testtool"
 )
 
@@ -36,5 +37,20 @@ func TestProgramInAnotherModule(t *testing.T) {
 	const want = `^sha256 [0-9a-f]{64}, validation accuracy 0\.\d+\naccuracy [01]\.\d+ on 300 mails\nclass: \w+\n$`
 	if !regexp.MustCompile(want).Match(out) {
 		t.Errorf("%v, it printed:\n%s\nwant only %s", err, out, want)
+	}
+}
+
+func TestOnlyItsOptionTurnsTheBaselinesOff(t *testing.T) {
+	t.Parallel()
+
+	for _, off := range []bool{false, true} {
+		var result *carillon.Result
+		o := carillon.TrainOptions{NoBaselines: off, NoDiagnostics: true, OnResult: func(r *carillon.Result) { result = r }}
+
+		p, _ := planAndNotes(t, answers.recipe(t, answers.file(t, 100, 4, ""), "max_steps=1"))
+		r := must(carillon.Train(testtool.Context(t), env, p, o))
+		if result == nil || (r.BaseScores == nil) != off {
+			t.Errorf("NoBaselines %t: the result is %v, and the base model's scores are %v", off, result, r.BaseScores)
+		}
 	}
 }
