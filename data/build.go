@@ -21,6 +21,7 @@ type Model struct {
 // Tokenized is the data of a job, ready to be written as a shard.
 type Tokenized struct {
 	Report   Report
+	Index    shard.Index // unset for a method that runs no steps
 	settings rowSettings
 	seed     uint64 // the job's seed, so that a masked_lm preview shows the masks of training
 	tok      *tokenizer.Tokenizer
@@ -50,11 +51,13 @@ func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, m Model, env Env) 
 		return nil, err
 	}
 
-	steps := spec.TotalSteps(t.Report.EpochRows())
-	t.Report.Padding, err = shard.CountPadding(t.info, examplesOf(t.rows), shard.Sampler(spec.SamplerConfig()), steps, t.pools...)
+	sampler := shard.Sampler(spec.SamplerConfig())
+	t.Index, err = shard.NewIndex(t.info, examplesOf(t.rows), sampler, t.pools...)
 	if err != nil {
 		return nil, fmt.Errorf("tokenized data: %w", err)
 	}
+
+	t.Report.Padding = t.Index.CountPadding(sampler, spec.TotalSteps(t.Report.EpochRows()))
 	return t, nil
 }
 

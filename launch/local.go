@@ -13,6 +13,7 @@ import (
 	"carillon/job"
 	"carillon/objstore/open"
 	"carillon/plan"
+	"carillon/plan/estimate"
 	"carillon/plan/memory"
 	"carillon/run"
 )
@@ -170,9 +171,10 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ memory
 		return memory.Prediction{}, setup, err
 	}
 
-	if choice.HasBF16() {
-		if advice := j.SpeedAdvice(p, memory.ThisMachine(choice)); advice != "" {
-			env.Note(advice)
+	// A resumed job cannot change its settings.
+	if backend.IsDevice(choice.Kind) && !p.Resume {
+		for _, text := range estimate.LocalWarnings(p, j, choice) {
+			env.Note(text)
 		}
 	}
 

@@ -119,50 +119,64 @@ func (d dryRun) build(key unitKey, v values[shapes.Shape], fn func(*Graph, []*No
 	return outputShapes[:p.outputs:p.outputs], outputShapes[p.outputs+p.cached:]
 }
 
-// LaneCost returns the work of computing one lane's gradient for the job's longest batch on a kind of backend,
-// by gradient bucket. It only analyzes the graphs: nothing is compiled, and the weights may be missing.
-func LaneCost(kind string, settings Settings) (buckets []cost.Bucket, err error) {
-	_, err = inspectWith(settings, kind, func(s *Session) error {
-		t := s.trainables
-		buckets = make([]cost.Bucket, len(t.buckets))
-
-		bucketOf := func(u nn.Unit) *cost.Bucket {
-			i := 0
-			for i+1 < len(t.buckets) && !runsBefore(u, t.buckets[i+1].unit) {
-				i++
-			}
-			return &buckets[i]
-		}
-
-		for _, p := range t.packs {
-			b := bucketOf(firstOf(p.users))
-			b.Parameters += p.size()
-			b.WeightBytes += precision.Bytes(t.formatOf(p), p.shape.Dimensions)
-		}
-
-		addProgram := func(p builtProgram) {
-			work := &bucketOf(p.unit).Forward
-			if p.gradient {
-				work = &bucketOf(p.unit).Backward
-			}
-			work.Programs += p.runs
-			work.Kernels = append(work.Kernels, slices.Repeat(cost.Kernels(p.outputs), p.runs)...)
-		}
-
+// LaneCosts returns the cost of one lane's gradient on a kind of backend, for each length to which the job pads its
+// rows. It only analyzes the graphs: nothing is compiled, and the weights may be missing.
+func LaneCosts(kind string, settings Settings) (map[int]cost.Lane, error) {
+	lanes := map[int]cost.Lane{}
+	_, err := inspectWith(settings, kind, func(s *Session) error {
 		return try(func() error {
-			for _, key := range append([]programKey{s.longestBatch(settings)}, s.terms.keys()...) {
-				dryRun{session: s, key: key}.eachProgram(addProgram)
+			key := s.longestBatch(settings)
+			for _, length := range settings.Passes().Lengths {
+				key.len = length
+				lanes[length] = s.laneCost(key)
 			}
 			return nil
 		})
 	})
-	return buckets, err
+	return lanes, err
 }
 
-// Kernels returns the kernels of all buckets of LaneCost in one list.
+func (s *Session) laneCost(batch programKey) cost.Lane {
+	t := s.trainables
+	lane := cost.Lane{Buckets: make([]cost.Bucket, len(t.buckets))}
+
+	bucketOf := func(u nn.Unit) *cost.Bucket {
+		i := 0
+		for i+1 < len(t.buckets) && !runsBefore(u, t.buckets[i+1].unit) {
+			i++
+		}
+		return &lane.Buckets[i]
+	}
+
+	for _, p := range t.packs {
+		b := bucketOf(firstOf(p.users))
+		b.Parameters += p.size()
+		b.WeightBytes += precision.Bytes(t.formatOf(p), p.shape.Dimensions)
+	}
+
+	addProgram := func(p builtProgram) {
+		work := &bucketOf(p.unit).Forward
+		if p.gradient {
+			work = &bucketOf(p.unit).Backward
+		}
+		work.Programs += p.runs
+		work.Kernels = append(work.Kernels, slices.Repeat(cost.Kernels(p.outputs), p.runs)...)
+
+		if p.largest {
+			lane.Workspace = max(lane.Workspace, p.workspace(s.model.backendKind))
+		}
+	}
+
+	for _, key := range append([]programKey{batch}, s.terms.keys()...) {
+		lane.Saved += dryRun{session: s, key: key}.eachProgram(addProgram)
+	}
+	return lane
+}
+
+// Kernels returns the kernels of a lane with the job's longest batch.
 func Kernels(kind string, settings Settings) (all []cost.Kernel, err error) {
-	buckets, err := LaneCost(kind, settings)
-	for _, b := range buckets {
+	lanes, err := LaneCosts(kind, settings)
+	for _, b := range lanes[slices.Max(settings.Passes().Lengths)].Buckets {
 		all = append(all, b.Forward.Kernels...)
 		all = append(all, b.Backward.Kernels...)
 	}

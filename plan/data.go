@@ -290,6 +290,9 @@ func (p *Plan) Steps() uint64 {
 	return p.Spec.TotalSteps(p.Report().EpochRows())
 }
 
+// Index predicts the job's batches. It requires p.HasData(), and a method that runs steps.
+func (p *Plan) Index() shard.Index { return p.tokenized.Index }
+
 // Preview returns the first n rows as the model will see them. The last row comes from the validation set, if there
 // is one. Preview requires p.HasData().
 func (p *Plan) Preview(n int) []data.PreviewRow { return p.tokenized.Preview(n) }

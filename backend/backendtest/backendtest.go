@@ -60,9 +60,10 @@ func FakeGPUOnGo(t testing.TB, memory int64) *backend.Backend {
 }
 
 // TimedFakeGPU returns a fake GPU that runs its computations on the given backend. It delays programs and copies to
-// simulate the given speed.
-func TimedFakeGPU(host *backend.Backend, speed fakegpu.Speed) *backend.Backend {
-	return backend.OnDevice(fakegpu.NewTimed(host.Compute(), speed), backend.Choice{Kind: backend.FakeGPU}, slog.New(slog.DiscardHandler))
+// simulate the given speed. It offloads what exceeds memory bytes; 0 means no limit.
+func TimedFakeGPU(host *backend.Backend, speed fakegpu.Speed, memory int64) *backend.Backend {
+	choice := backend.Choice{Kind: backend.FakeGPU, Memory: memory}
+	return backend.OnDevice(fakegpu.NewTimed(host.Compute(), speed), choice, slog.New(slog.DiscardHandler))
 }
 
 // Device returns the device that DeviceEnv names, or else a FakeGPU without a limit.

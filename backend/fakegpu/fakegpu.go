@@ -34,7 +34,7 @@ func New(host compute.Backend, limit int64, temporary func(compute.Executable) i
 
 // Speed is the time that a fake GPU adds to its operations. The zero value adds none.
 type Speed struct {
-	Program time.Duration
+	Program func(inputs []shapes.Shape) time.Duration
 	Copy    float64 // bytes per second, in each direction
 }
 
@@ -143,7 +143,11 @@ func (p *program) Execute(inputs []compute.Buffer, donate []bool, number compute
 		return nil, err
 	}
 
-	time.Sleep(d.speed.Program)
+	if d.speed.Program != nil {
+		_, inputShapes := p.Inputs()
+		time.Sleep(d.speed.Program(inputShapes))
+	}
+
 	execute := func() ([]compute.Buffer, error) { return p.Executable.Execute(onHost, donate, number) }
 	outputs, err := d.fault.run(d.runs.Add(1), d.Backend, execute)
 

@@ -52,7 +52,7 @@ type Device struct {
 
 	running sync.Mutex // held while a program runs
 
-	mu       sync.Mutex // guards the fields below, and those of all buffers
+	mu       lock // guards the fields below, and those of all buffers
 	budget   budget
 	used     int64 // bytes used by resident buffers and by the running program
 	resident map[*buffer]bool
@@ -71,6 +71,13 @@ type Device struct {
 	process  string                   // the device's name in the timeline
 }
 
+// lock is a mutex made of a channel. It is held during copies, and unlike with a sync.Mutex, virtual time (package
+// testing/synctest) advances while a goroutine waits for it.
+type lock chan struct{}
+
+func (l lock) Lock()   { l <- struct{}{} }
+func (l lock) Unlock() { <-l }
+
 // Stats describes a Device's memory use, and its activity since it was created.
 type Stats struct {
 	Up, Down            int64 // bytes copied to the device, and from it
@@ -83,6 +90,9 @@ type Stats struct {
 
 // A Device leaves 1/headroom of the memory unused, for alignment and for the code of the programs.
 const headroom = 32
+
+// Budget returns the bytes that buffers and programs may use on a device with the given memory.
+func Budget(memory int64) int64 { return memory - memory/headroom }
 
 // Options describe a device of a backend.
 type Options struct {
@@ -100,15 +110,16 @@ type Options struct {
 
 // New wraps the device of be that o describes.
 func New(be compute.Backend, o Options) *Device {
-	limit := o.Limit - o.Limit/headroom
+	limit := Budget(o.Limit)
 	d := &Device{
 		Backend:      be,
 		options:      o,
+		mu:           make(lock, 1),
 		budget:       budget{bytes: limit, limit: limit},
 		resident:     map[*buffer]bool{},
 		firstAddress: math.MaxInt64,
 	}
-	d.copied.L = &d.mu
+	d.copied.L = d.mu
 	return d
 }
 

@@ -30,6 +30,13 @@ type Bucket struct {
 	Forward, Backward Work
 }
 
+// Lane describes the work and the device memory of one lane with rows of a given length.
+type Lane struct {
+	Buckets   []Bucket
+	Saved     int64 // bytes of the activations that are saved for the backward pass
+	Workspace int64 // bytes that the largest program needs besides its inputs
+}
+
 // Kernels lists the kernels that compute a graph's outputs.
 func Kernels(outputs []*Node) []Kernel {
 	l := kernelList{stored: map[storedResult]bool{}, read: map[*Node]bool{}}

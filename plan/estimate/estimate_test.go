@@ -111,8 +111,8 @@ func TestASlowLinkLimitsAStep(t *testing.T) {
 
 	checkNear(t, "cost", e.Cost(), (100*sending+float64(e.Saves)*(saving-sending))/3600*2*3, 0.1)
 	checkNear(t, "checkpoint", float64(e.Save.Bytes), 12*1.2358e9, 0.001)
-	if e.Step.Limit() != "the link" || len(e.Warnings) != 2 || !strings.Contains(e.Warnings[0], "a faster link") ||
-		!strings.Contains(e.Warnings[1], "one zone") {
+	if e.Step.Limit() != "the link" || len(e.Warnings) != 3 || !strings.Contains(e.Warnings[0], "a faster link") ||
+		!strings.Contains(e.Warnings[1], "more machines do not help") || !strings.Contains(e.Warnings[2], "one zone") {
 		t.Errorf("limited by %s, with the warnings %q", e.Step.Limit(), e.Warnings)
 	}
 }
@@ -122,7 +122,7 @@ func TestTheAdvisedLanesKeepTheDevicesBusy(t *testing.T) {
 	p := llama1B(t, "gradient_checkpointing=true", "micro_batch_size=8")
 	m := steptime.Machines{Count: 2, Devices: 2, Device: steptime.H100, Link: 100e9}
 	advised := estimate(t, p, m).BusyLanes
-	for lanes, want := range map[int]bool{advised - 4: false, advised: true} {
+	for lanes, want := range map[int]bool{advised / 2: false, advised: true} {
 		p.Spec.Lanes = lanes
 		if busy := estimate(t, p, m).Step.Busy; (busy >= busyEnough) != want || busy > 1 {
 			t.Errorf("%d lanes are advised, and %d keep the devices busy for %.2f of a step", advised, lanes, busy)

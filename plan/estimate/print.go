@@ -23,6 +23,7 @@ func (e Estimate) String() string {
 		{"  forward", phase(e.Step.Forward)},
 		{"  backward", phase(e.Step.Backward)},
 		{"devices busy", e.busyText()},
+		{"copied", humanize.Bytes(uint64(e.Step.Copied)) + " per step, between the hosts and their devices"},
 		{"sent", e.Traffic.String()},
 		{"a checkpoint", e.checkpointText()},
 		{"a notice", e.noticeText()},
@@ -63,7 +64,7 @@ func (e Estimate) noticeText() string {
 
 func (e Estimate) busyText() string {
 	text := fmt.Sprintf("%.0f %% of a step", 100*e.Step.Busy)
-	if e.BusyLanes > 0 && e.Step.Busy < busyEnough {
+	if e.BusyLanes > 0 {
 		text += fmt.Sprintf("; %.0f %% with lanes: %d, and then a host needs up to %s",
 			100*busyEnough, e.BusyLanes, humanize.Bytes(uint64(e.BusyMemory)))
 	}
@@ -96,15 +97,16 @@ func seconds(s float64) string {
 // MarshalJSON returns the main figures. The memory is that of one machine.
 func (e Estimate) MarshalJSON() ([]byte, error) {
 	return json.Marshal(map[string]any{
-		"nodes":               e.Machines.Count,
-		"memory":              e.Memory,
-		"steps":               e.Steps,
-		"tokens_per_step":     e.Tokens,
-		"seconds_per_step":    e.Step.Seconds(),
-		"bytes_sent_per_step": e.Traffic.Bytes,
-		"device_utilization":  e.Step.Busy,
-		"hours":               e.Hours(),
-		"cost":                e.Cost(),
-		"warnings":            e.Warnings,
+		"nodes":                 e.Machines.Count,
+		"memory":                e.Memory,
+		"steps":                 e.Steps,
+		"tokens_per_step":       e.Tokens,
+		"seconds_per_step":      e.Step.Seconds(),
+		"bytes_sent_per_step":   e.Traffic.Bytes,
+		"bytes_copied_per_step": e.Step.Copied,
+		"device_utilization":    e.Step.Busy,
+		"hours":                 e.Hours(),
+		"cost":                  e.Cost(),
+		"warnings":              e.Warnings,
 	})
 }

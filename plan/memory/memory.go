@@ -1,7 +1,6 @@
 // Package memory predicts the host and device memory of a job from its plan, before any weights are loaded.
 //
 // A job that does not fit gets a *TooLargeError, which names the largest item and the setting that reduces it.
-// The package also advises on settings that would make a job faster.
 package memory
 
 import (
@@ -170,6 +169,13 @@ func (j Plan) gradientBytes(lanes int64) (host, device int64) {
 		device += m.Bucket / 4 * int64(devicequant.SumBytes(q, int(lanes)))
 	}
 	return devices * m.Bucket, device
+}
+
+// LaneGradient returns the device memory that each further lane takes for its gradient.
+func (j Plan) LaneGradient() int64 {
+	_, one := j.gradientBytes(1)
+	_, two := j.gradientBytes(2)
+	return two - one
 }
 
 // offloaded returns how many of the needed bytes do not fit on a device of the given capacity, and move to the host.

@@ -55,6 +55,8 @@ var knownDevices = []Device{
 	{Name: "L4", Kind: backend.CUDA, Memory: 24e9, BF16: 121e12, Float32: 30e12, Bandwidth: 300e9},
 	{Name: "L40S", Kind: backend.CUDA, Memory: 48e9, BF16: 362e12, Float32: 91e12, Bandwidth: 864e9},
 	{Name: "RTX4090", Kind: backend.CUDA, Memory: 24e9, BF16: 165e12, Float32: 82e12, Bandwidth: 1008e9},
+	// A T4 has no bfloat16 units, so it multiplies such numbers at its float32 rate.
+	{Name: "T4", Kind: backend.CUDA, Memory: 16e9, BF16: 8.1e12, Float32: 8.1e12, Bandwidth: 320e9},
 	// A TPU computes a float32 matmul as six bfloat16 matmuls, so its float32 rate is a sixth of its bfloat16 rate.
 	{Name: "v5e", Kind: backend.TPU, Memory: 16e9, BF16: 197e12, Float32: 197e12 / 6, Bandwidth: 819e9},
 }

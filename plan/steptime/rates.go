@@ -1,6 +1,7 @@
 package steptime
 
 import (
+	"math"
 	"math/bits"
 
 	"carillon/allreduce"
@@ -71,19 +72,14 @@ func (r rates) host(w hostWork, n float64) float64 {
 	return n * max(w.seconds/r.cores, w.bytes/r.memory)
 }
 
-// device returns the seconds that w takes on a device. w is the work for the longest batch, and fill scales it to the
-// average batch (Job.Fill).
-func (r rates) device(w cost.Work, fill float64) float64 {
+// device returns the seconds that w takes on a device.
+func (r rates) device(w cost.Work) float64 {
 	seconds := float64(w.Programs) * r.program
 	for _, k := range w.Kernels {
-		k.FLOPs *= fill
-		k.Bytes *= fill
 		seconds += r.kernel(k)
 	}
 	return seconds
 }
-
-func (r rates) lanesOfDevice(j Job) int { return ceilDiv(j.Lanes, r.machines*r.devices) }
 
 // stages are the seconds that one gradient bucket takes in each stage of a step, for all lanes.
 type stages struct {
@@ -100,20 +96,20 @@ type stages struct {
 	link, send, pack float64
 }
 
-func (r rates) stages(j Job, b cost.Bucket) stages {
+// stages returns the times of bucket i on a device that runs the given lanes.
+func (r rates) stages(j Job, i int, onDevice []lane) stages {
+	b := onDevice[0].Buckets[i]
 	size := float64(b.Parameters)
-	lanes := float64(r.lanesOfDevice(j))
-	lanesOfMachine := float64(ceilDiv(j.Lanes, r.machines))
+	lanes := float64(len(onDevice))
+	lanesOfMachine := math.Ceil(float64(j.lanes()) / float64(r.machines))
 
-	s := stages{
-		update:   r.update * size,
-		upload:   float64(b.WeightBytes) / r.copy,
-		forward:  lanes * r.device(b.Forward, j.Fill),
-		backward: lanes * r.device(b.Backward, j.Fill),
-		pack:     r.host(packWork, size),
+	s := stages{update: r.update * size, upload: float64(b.WeightBytes) / r.copy, pack: r.host(packWork, size)}
+	for _, l := range onDevice {
+		s.forward += l.forward[i]
+		s.backward += l.backward[i]
 	}
 
-	if j.QuantizesOnDevice {
+	if j.Memory.Quantizes {
 		// Quantizing on the device takes three more programs for each lane. The first concatenates the float32 gradients
 		// and converts them to the precision of the weights. The second finds the exponent by which each block of values
 		// is scaled. The third quantizes the gradient and adds it to the device's sum. The time of each program is
@@ -132,7 +128,7 @@ func (r rates) stages(j Job, b cost.Bucket) stages {
 		s.add = r.host(quantizeWork, size*lanesOfMachine)
 	}
 
-	if nodes := min(r.machines, j.Lanes); nodes > 1 {
+	if nodes := min(r.machines, j.lanes()); nodes > 1 {
 		sent := allreduce.MaxBytesSent(j.Algorithm, j.Quantizer, nodes, b.Parameters) * usualShare(j.Quantizer, lanesOfMachine)
 		s.link = sent / r.link
 		s.send = max(sent/r.send, r.host(sendWork, sent))
@@ -153,5 +149,3 @@ func usualShare(q allreduce.Quantizer, lanesOfMachine float64) float64 {
 	usualBits := float64(q.Bits()) + float64(log2Lanes)/2 + float64(finishedBits-1)
 	return usualBits / float64(partialBits+finishedBits)
 }
-
-func ceilDiv(a, b int) int { return (a + b - 1) / b }

@@ -10,20 +10,26 @@ import (
 	"slices"
 
 	"carillon/allreduce"
+	"carillon/model"
 	"carillon/model/cost"
 )
 
 // Job is what the time of a step depends on, besides the machines.
 type Job struct {
-	Lanes     int
-	Buckets   []cost.Bucket // for each gradient bucket, the work of one lane with the longest batch
-	Fill      float64       // the mean length of a batch, as a fraction of the longest
+	Steps     [][]int           // a sample of the job's steps, each with the padded length of every lane
+	Costs     map[int]cost.Lane // the cost of a lane, for each of those lengths
 	Quantizer allreduce.Quantizer
 	Algorithm allreduce.Algorithm
 
-	QuantizesOnDevice bool
-	Offloaded         int64 // the bytes that do not fit on a device, and are moved to the host's memory
+	Memory       model.Memory
+	LaneGradient int64 // the bytes of a lane's gradient that wait on its device for the other lanes
+	DeviceMemory int64 // the usable bytes of a device; 0 means no limit
 }
+
+func (j Job) lanes() int { return len(j.Steps[0]) }
+
+// keepsLanesOpen reports whether all lanes of a step are on their devices at once, as in package engine.
+func (j Job) keepsLanesOpen() bool { return j.Memory.Quantizes || j.Memory.Buckets.Count() > 1 }
 
 // A Resource is something that a step may wait for, and the seconds for which it is busy.
 type Resource struct {
@@ -54,6 +60,9 @@ type Step struct {
 	Backward Phase   // the backward pass and the all-reduce
 	Update   float64 // the seconds of Forward that the optimizer update takes
 	Busy     float64 // the fraction of the step in which an average device computes, 0 to 1
+
+	Copied    float64 // the bytes that all devices together copy from and to their hosts
+	Offloaded float64 // the part of Copied that is due to a lack of device memory
 }
 
 // Seconds is the time of the whole step.
@@ -68,13 +77,60 @@ func busiest(all []Resource) Resource {
 	return slices.MaxFunc(all, func(a, b Resource) int { return cmp.Compare(a.Seconds, b.Seconds) })
 }
 
-// Of estimates one step of a job. The machine and the device with the most lanes determine the time.
-func Of(j Job, m Machines) Step { return m.rates().step(j) }
+// Of estimates the mean step of a job. Each step waits for its slowest device.
+func Of(j Job, m Machines) Step { return m.rates().meanStep(j) }
 
-func (r rates) step(j Job) Step {
+func (r rates) meanStep(j Job) (mean Step) {
+	byLength := map[int]lane{}
+	for length, c := range j.Costs {
+		byLength[length] = r.lane(c)
+	}
+
+	weight := 1 / float64(len(j.Steps))
+	var computing float64 // the seconds for which all devices together compute in a step
+
+	for _, lengths := range j.Steps {
+		var lanes []lane
+		for _, length := range lengths {
+			lanes = append(lanes, byLength[length])
+		}
+
+		var slowest Step
+		for _, onDevice := range r.place(j, lanes) {
+			s := r.deviceStep(j, onDevice)
+			computing += weight * s.Busy * s.Seconds()
+			mean.Copied += weight * s.Copied
+			mean.Offloaded += weight * s.Offloaded
+			if s.Seconds() > slowest.Seconds() {
+				slowest = s
+			}
+		}
+
+		mean.Forward.add(slowest.Forward, weight)
+		mean.Backward.add(slowest.Backward, weight)
+		mean.Update = slowest.Update
+	}
+
+	mean.Busy = computing / float64(r.machines*r.devices) / mean.Seconds()
+	return mean
+}
+
+// add adds a weighted phase with the same resources.
+func (p *Phase) add(other Phase, weight float64) {
+	p.Seconds += weight * other.Seconds
+	for i, resource := range other.Resources {
+		if i == len(p.Resources) {
+			p.Resources = append(p.Resources, Resource{Name: resource.Name})
+		}
+		p.Resources[i].Seconds += weight * resource.Seconds
+	}
+}
+
+// deviceStep returns the step of a device with the given lanes, if it need not wait for another device.
+func (r rates) deviceStep(j Job, lanes []lane) Step {
 	var buckets []stages
-	for _, b := range j.Buckets {
-		buckets = append(buckets, r.stages(j, b))
+	for i := range lanes[0].Buckets {
+		buckets = append(buckets, r.stages(j, i, lanes))
 	}
 
 	total := func(seconds func(stages) float64) (sum float64) {
@@ -84,33 +140,31 @@ func (r rates) step(j Job) Step {
 		return sum
 	}
 
-	// Offloaded bytes are copied to the host and back. The device waits for most of that, so add it to both phases.
-	offloading := float64(j.Offloaded) / r.copy
-
-	lanes := float64(r.lanesOfDevice(j))
 	forward := total(func(b stages) float64 { return b.forward })
 	backward := total(func(b stages) float64 { return b.backward + b.quantize })
 	upload := total(func(b stages) float64 { return b.upload })
 	update := total(func(b stages) float64 { return b.update })
+	download := total(func(b stages) float64 { return b.blockingCopies + b.download })
+	offloaded := r.offloading(j, lanes)
 
 	s := Step{Update: update}
 	s.Forward.Resources = []Resource{
 		{Name: Computing, Seconds: forward},
-		{Name: Copies, Seconds: upload + offloading},
+		{Name: Copies, Seconds: upload + offloaded.forward.bytes/r.copy},
 		{Name: Updating, Seconds: update},
 	}
-	if j.QuantizesOnDevice && len(buckets) > 1 {
-		s.Forward.Seconds = streamedForward(buckets) + offloading
+	if j.Memory.Quantizes && len(buckets) > 1 {
+		s.Forward.Seconds = streamedForward(buckets) + offloaded.forward.wait
 	} else {
 		// The whole update ends first. The first lane then runs while the new weights are uploaded, and the others follow.
-		firstLane := forward / lanes
-		s.Forward.Seconds = update + max(upload, firstLane) + forward - firstLane + offloading
+		firstLane := sum(lanes[0].forward)
+		s.Forward.Seconds = update + max(upload, firstLane) + forward - firstLane + offloaded.forward.wait
 	}
 
-	s.Backward.Seconds = pipelinedBackward(buckets) + offloading
+	s.Backward.Seconds = pipelinedBackward(buckets) + offloaded.backward.wait
 	s.Backward.Resources = []Resource{
 		{Name: Computing, Seconds: backward},
-		{Name: Copies, Seconds: total(func(b stages) float64 { return b.blockingCopies + b.download }) + offloading},
+		{Name: Copies, Seconds: download + offloaded.backward.bytes/r.copy},
 		{Name: Summing, Seconds: total(func(b stages) float64 { return b.add + b.pack })},
 	}
 	if r.machines > 1 {
@@ -119,8 +173,9 @@ func (r rates) step(j Job) Step {
 			Resource{Name: Sending, Seconds: total(func(b stages) float64 { return b.send })})
 	}
 
-	meanLanes := float64(j.Lanes) / float64(r.machines*r.devices)
-	s.Busy = meanLanes / lanes * (forward + backward) / s.Seconds()
+	s.Busy = (forward + backward) / s.Seconds()
+	s.Offloaded = offloaded.forward.bytes + offloaded.backward.bytes
+	s.Copied = (upload+download)*r.copy + s.Offloaded
 	return s
 }
 

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gomlx/compute/shapes"
+
 	"carillon/allreduce"
 	"carillon/backend"
 	"carillon/backend/backendtest"
@@ -42,19 +44,24 @@ const (
 	steps     = 3
 )
 
-// setting describes machines with one device each. copy, link and update are a block's time in each stage, as multiples
+// setting describes machines and a job. copy, link and update are a block's time in each stage, as multiples
 // of a program's time.
 type setting struct {
 	machines, lanes    int
 	copy, link, update float64
+
+	devices int     // 0 means 1
+	kernels float64 // the time of a program's kernels for rows of 16 tokens, in the same unit
+	memory  int64   // bytes of each device; 0 means no limit
+	lora    bool    // whether the job trains LoRA, with one gradient bucket
+	unequal bool    // whether three of four rows have 4 tokens instead of 16
 }
 
 func (s setting) rates() rates {
 	const program = 0.02
 	return rates{
 		machines: s.machines,
-		devices:  1,
-		kernel:   func(cost.Kernel) float64 { return 0 },
+		devices:  max(1, s.devices),
 		program:  program,
 		copy:     4 * blockSize / (s.copy * program),
 		link:     blockSize / (s.link * program),
@@ -66,24 +73,37 @@ func (s setting) rates() rates {
 }
 
 func TestTheEstimateDescribesARealStep(t *testing.T) {
-	defer model.UseSmallBuckets()()
+	for _, tt := range []struct {
+		name, limit string
+		setting
+	}{
+		{"slow programs", Computing, setting{machines: 1, lanes: 4, copy: 3, update: 2}},
+		{"slow copies", Copies, setting{machines: 1, lanes: 2, copy: 30, update: 4}},
+		{"a slow link", Link, setting{machines: 2, lanes: 4, copy: 10, update: 1, link: 25}},
+		{"a slow update", Updating, setting{machines: 1, lanes: 2, copy: 8, update: 20}},
+		{"unequal rows", Computing, setting{machines: 2, devices: 2, lanes: 8, copy: 1, kernels: 20, unequal: true}},
+		{"offloaded activations", Copies, setting{machines: 1, lanes: 4, copy: 20, kernels: 2, memory: 1500e3}},
+		{"offloaded weights", Copies, setting{machines: 1, lanes: 4, copy: 20, kernels: 2, memory: 450e3}},
 
-	for limit, s := range map[string]setting{
-		Computing: {machines: 1, lanes: 4, copy: 3, update: 2},
-		Copies:    {machines: 1, lanes: 2, copy: 30, update: 4},
-		Link:      {machines: 2, lanes: 4, copy: 10, update: 1, link: 25},
-		Updating:  {machines: 1, lanes: 2, copy: 8, update: 20},
+		{"LoRA", Computing, setting{lora: true, machines: 1, lanes: 4, copy: 3, update: 2, kernels: 4}},
+		{"LoRA, unequal rows", Computing, setting{lora: true, machines: 1, devices: 4, lanes: 4, copy: 1, kernels: 20, unequal: true}},
+		{"LoRA, offloaded activations", Copies, setting{lora: true, machines: 1, lanes: 4, copy: 20, kernels: 2, memory: 800e3}},
+		{"LoRA, offloaded weights", Copies, setting{lora: true, machines: 1, lanes: 4, copy: 20, kernels: 2, memory: 400e3}},
 	} {
-		t.Run(limit, func(t *testing.T) {
-			spec := specOf(t, s.lanes)
-			step, _, _ := run(t, spec, s.rates())
+		t.Run(tt.name, func(t *testing.T) {
+			if !tt.lora {
+				defer model.UseSmallBuckets()()
+			}
+
+			spec := specOf(t, tt.setting)
+			step, _, _ := run(t, spec, tt.setting)
 			real := (step.End - step.Begin).Seconds()
 
-			estimate := s.rates().step(jobOf(t, spec))
+			estimate := estimateSecondStep(t, spec, tt.setting)
 			t.Logf("the estimate is %.2f s, and the step has taken %.2f s: %.3f", estimate.Seconds(), real, estimate.Seconds()/real)
 
-			if !(math.Abs(estimate.Seconds()/real-1) <= 0.15) || estimate.Limit() != limit {
-				t.Errorf("it is limited by %s; want %s, and the same time within 15 %%", estimate.Limit(), limit)
+			if !(math.Abs(estimate.Seconds()/real-1) <= 0.15) || estimate.Limit() != tt.limit {
+				t.Errorf("it is limited by %s; want %s, and the same time within 15 %%", estimate.Limit(), tt.limit)
 			}
 		})
 	}
@@ -94,7 +114,7 @@ func TestCopiesRunBesidePrograms(t *testing.T) {
 	defer model.UseSmallBuckets()()
 
 	s := setting{machines: 1, lanes: 8, copy: 8}
-	step, spans, _ := run(t, specOf(t, s.lanes), s.rates())
+	step, spans, _ := run(t, specOf(t, s), s)
 
 	var copying, hidden time.Duration
 	for _, c := range spans {
@@ -122,11 +142,11 @@ func TestCopiesRunBesidePrograms(t *testing.T) {
 func TestTheOverlapChangesNoBit(t *testing.T) {
 	defer model.UseSmallBuckets()()
 
-	spec := specOf(t, 2, `"vocab_size": 4096, "num_hidden_layers": 2`)
+	spec := specOf(t, setting{lanes: 2}, `"vocab_size": 4096, "num_hidden_layers": 2`)
 	spec.BF16 = true
 
-	_, _, behind := run(t, spec, setting{machines: 1, copy: 1, update: 100}.rates())
-	_, _, after := run(t, spec, setting{machines: 2, copy: 100}.rates())
+	_, _, behind := run(t, spec, setting{machines: 1, copy: 1, update: 100})
+	_, _, after := run(t, spec, setting{machines: 2, copy: 100})
 	if behind != after {
 		t.Errorf("the digests are %s and %s", behind, after)
 	}
@@ -140,40 +160,86 @@ func check(t *testing.T, err error) {
 }
 
 // specOf returns a job for the Llama, with further keys of its config.json.
-func specOf(t *testing.T, lanes int, keys ...string) job.Spec {
+func specOf(t *testing.T, s setting, keys ...string) job.Spec {
 	dir := t.TempDir()
 	config := "{" + strings.Join(append([]string{strings.Trim(llama, "{}")}, keys...), ",") + "}"
 	check(t, os.WriteFile(filepath.Join(dir, "config.json"), []byte(config), 0o644))
 
 	r, err := recipe.New(dir, job.Dataset{Path: "unused.jsonl"}).With("task_type=causal_lm", "method=full", "reinit_weights=true",
-		"length_buckets=16", "micro_batch_size=2", "algorithm=twoshot", fmt.Sprint("lanes=", lanes), fmt.Sprint("max_steps=", steps))
+		"length_buckets=4,16", "micro_batch_size=2", "algorithm=twoshot", fmt.Sprint("lanes=", s.lanes), fmt.Sprint("max_steps=", steps))
 	check(t, err)
-	return r.Spec()
+
+	// A recipe allows random weights only with method full.
+	spec := r.Spec()
+	if s.lora {
+		spec.Method = "lora"
+		spec.LoRA = &job.LoRA{R: 2, LoraAlpha: 2, TargetModules: []string{"all-linear"}}
+	}
+	return spec
 }
 
-func jobOf(t *testing.T, spec job.Spec) Job {
-	lane, err := model.LaneCost(backend.FakeGPU, model.SettingsOf(spec))
-	check(t, err)
+func quantizerOf(t *testing.T, spec job.Spec) allreduce.Quantizer {
 	q, err := allreduce.NewQuantizer(allreduce.Codec(spec.Compression), spec.Lanes)
 	check(t, err)
+	return q
+}
 
-	return Job{Lanes: spec.Lanes, Buckets: lane, Fill: 1, Quantizer: q, Algorithm: allreduce.TwoShot, QuantizesOnDevice: true}
+func estimateSecondStep(t *testing.T, spec job.Spec, s setting) Step {
+	costs, err := model.LaneCosts(backend.FakeGPU, model.SettingsOf(spec))
+	check(t, err)
+	memory, err := model.MemoryOn(backend.FakeGPU, model.SettingsOf(spec))
+	check(t, err)
+
+	data := randomTokens(t, s.unequal)
+	var lengths []int
+	for lane := range spec.Lanes {
+		var b shard.Batch
+		data.Batch(&b, shard.Sampler(spec.SamplerConfig()), 1, lane)
+		lengths = append(lengths, b.Len)
+	}
+	if s.unequal && slices.Min(lengths) == slices.Max(lengths) {
+		t.Fatalf("the lanes have the lengths %v", lengths)
+	}
+
+	// The fake GPU has no data sheet. Its FLOP/s follow from its time for a lane with the longest rows.
+	var programs, flops float64
+	for _, b := range costs[16].Buckets {
+		programs += float64(b.Forward.Programs + b.Backward.Programs)
+		for _, k := range slices.Concat(b.Forward.Kernels, b.Backward.Kernels) {
+			flops += k.FLOPs
+		}
+	}
+	r := s.rates()
+	r.kernel = func(k cost.Kernel) float64 { return k.FLOPs / flops * programs * s.kernels * r.program }
+
+	j := Job{
+		Steps:        [][]int{lengths},
+		Costs:        costs,
+		Quantizer:    quantizerOf(t, spec),
+		Algorithm:    allreduce.TwoShot,
+		Memory:       memory,
+		DeviceMemory: s.memory,
+	}
+	if memory.Quantizes {
+		j.LaneGradient = memory.Bucket
+	}
+	return r.meanStep(j)
 }
 
 // run trains a job. It returns the first node's second step, all its spans, and the last digest.
-func run(t *testing.T, spec job.Spec, r rates) (step timeline.Span, spans []timeline.Span, digest string) {
+func run(t *testing.T, spec job.Spec, s setting) (step timeline.Span, spans []timeline.Span, digest string) {
 	testtool.Long(t)
 	host := backendtest.CPU(t)
-	data := randomTokens(t)
+	data := randomTokens(t, s.unequal)
 
 	testtool.Bubble(t, func(t *testing.T) {
 		network := nettest.New(0)
 		all := roster.Roster{Number: job.RosterNumber{Incarnation: 1, Count: 1}, Kind: roster.Forced}
 
 		var nodes []*node
-		for i, lanes := range roster.AssignLanes(spec.Lanes, r.machines) {
+		for i, lanes := range roster.AssignLanesToMachines(spec.Lanes, s.machines, s.rates().devices) {
 			name := fmt.Sprint("n", i+1)
-			nodes = append(nodes, newNode(t, network.Start(job.NodeID(name), name), host, spec, data, r))
+			nodes = append(nodes, newNode(t, network.Start(job.NodeID(name), name), host, spec, data, s))
 			all.Members = append(all.Members, roster.Member{ID: job.NodeID(name), Lanes: lanes})
 		}
 
@@ -207,10 +273,15 @@ func checkDeviceHasTheWeights(t *testing.T, s *model.Session) {
 	}
 }
 
-func randomTokens(t *testing.T) *shard.Set {
+func randomTokens(t *testing.T, unequal bool) *shard.Set {
 	examples := make([]shard.Example, 64)
 	for i := range 16 * len(examples) {
 		examples[i/16].Tokens = append(examples[i/16].Tokens, int32(rng.Key{1}.Uint32(uint64(i))%256))
+	}
+	for i := range examples {
+		if unequal && i%4 > 0 {
+			examples[i].Tokens = examples[i].Tokens[:4]
+		}
 	}
 
 	path := filepath.Join(t.TempDir(), "data.shard")
@@ -232,20 +303,36 @@ type node struct {
 	digest   string
 }
 
-func newNode(t *testing.T, process *nettest.Process, host *backend.Backend, spec job.Spec, data *shard.Set, r rates) *node {
+func newNode(t *testing.T, process *nettest.Process, host *backend.Backend, spec job.Spec, data *shard.Set, s setting) *node {
+	r := s.rates()
 	log := slog.New(slog.DiscardHandler)
 	duration := func(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }
 
-	be := backendtest.TimedFakeGPU(host, fakegpu.Speed{Program: duration(r.program), Copy: r.copy})
+	speed := fakegpu.Speed{Copy: r.copy, Program: func(inputs []shapes.Shape) time.Duration {
+		return duration(r.program * (1 + s.kernels*float64(rowLength(inputs))/16))
+	}}
+
+	var gpus []*backend.Backend
+	for range r.devices {
+		gpus = append(gpus, backendtest.TimedFakeGPU(host, speed, s.memory))
+	}
+
 	settings := model.SettingsOf(spec)
-	m, err := model.Load(be, spec.BaseModel, settings.Options())
-	check(t, err)
-	session, err := m.NewSession(settings)
+	models, err := model.LoadOn(gpus, spec.BaseModel, settings.Options())
 	check(t, err)
 
-	set, err := devices.NewSet([]*model.Session{session}, devices.Options{Settings: settings, Log: log})
+	var sessions []*model.Session
+	var previous *model.Session
+	for _, m := range models {
+		previous, err = m.NewSessionBeside(previous, settings)
+		check(t, err)
+		sessions = append(sessions, previous)
+	}
+	session := sessions[0]
+
+	set, err := devices.NewSet(sessions, devices.Options{Settings: settings, Log: log})
 	check(t, err)
-	_, err = set.Fingerprint(devices.TestBatch{Rows: spec.MicroBatchSize, Lengths: spec.LengthBuckets}, jobOf(t, spec).Quantizer, "")
+	_, err = set.Fingerprint(devices.TestBatch{Rows: spec.MicroBatchSize, Lengths: spec.LengthBuckets}, quantizerOf(t, spec), "")
 	check(t, err)
 
 	convert := set.Model.Convert
@@ -260,7 +347,7 @@ func newNode(t *testing.T, process *nettest.Process, host *backend.Backend, spec
 	}
 
 	n := &node{Process: process, session: session, timeline: timeline.New()}
-	be.Offload().Record(n.timeline)
+	gpus[0].Offload().Record(n.timeline)
 	n.BeforeExchange = func(_ context.Context, _ uint64, _ allreduce.Hop, out [][]byte) error {
 		<-time.After(duration(float64(len(slices.Concat(out...))) / r.link))
 		return nil
@@ -284,6 +371,16 @@ func newNode(t *testing.T, process *nettest.Process, host *backend.Backend, spec
 	})
 	check(t, err)
 	return n
+}
+
+// rowLength returns the length of the batch among a program's inputs, or 0 if there is none.
+func rowLength(inputs []shapes.Shape) int {
+	for _, shape := range inputs {
+		if shape.DType.IsInt() && shape.Rank() == 3 {
+			return shape.Dim(2)
+		}
+	}
+	return 0
 }
 
 func (n *node) Form(ctx context.Context, r roster.Roster, broken func(job.NodeID, error)) (train.Mesh, error) {

@@ -8,8 +8,11 @@ import (
 
 // AssignLanes spreads lanes evenly over members; the first members get one more if the lanes do not
 // divide evenly. Each member's lanes ascend.
-func AssignLanes(lanes, members int) [][]int {
-	equal := worker{devices: 1, slowness: 1}
+func AssignLanes(lanes, members int) [][]int { return AssignLanesToMachines(lanes, members, 1) }
+
+// AssignLanesToMachines spreads lanes over equally fast members, each of which has the given number of devices.
+func AssignLanesToMachines(lanes, members, devices int) [][]int {
+	equal := worker{devices: devices, slowness: 1}
 	return deal(lanes, lanes, slices.Repeat([]worker{equal}, members))
 }
 

@@ -24,7 +24,7 @@ func estimateCommand() *cobra.Command {
 		Use:   "estimate " + recipeArguments + " --hardware NAME",
 		Short: "Estimates a job's memory, time and cost on other machines",
 		Example: `  carillon estimate recipe.yaml --hardware 8xH100 --price 20
-  carillon estimate recipe.yaml --hardware 8xH100 --nodes 2 --link 100Gbit`,
+  carillon estimate recipe.yaml --hardware 8xH100 --nodes 2 --link 25Gbit`,
 		Long: `The figures are computed from data sheets, and nothing is trained. The base model may be a directory
 with only its config.json and its tokenizer. For this machine, use "carillon train --dry-run".`,
 		Args: oneRecipe,

@@ -7,7 +7,7 @@ import (
 )
 
 // The last step has empty rows and empty lanes.
-func TestPaddingIsThatOfTheBatches(t *testing.T) {
+func TestAnIndexPredictsTheBatches(t *testing.T) {
 	for _, tt := range samples() {
 		s := buildAs(t, tt.info, tt.examples)
 		p := Sampler{
@@ -21,19 +21,29 @@ func TestPaddingIsThatOfTheBatches(t *testing.T) {
 		}
 		p.setMaskingOrDropout(tt.info, 0.1)
 
+		index, err := NewIndex(tt.info, tt.examples, p)
+		if err != nil {
+			t.Fatal(err)
+		}
+
 		const steps = 20
 		var want Padding
 		for i := range steps * p.Lanes {
 			var b Batch
 			s.Batch(&b, p, uint64(i/p.Lanes), i%p.Lanes)
+			length := index.LaneLengths(p, uint64(i/p.Lanes))[i%p.Lanes]
+			if length != min(b.Real, 1)*b.Len {
+				t.Errorf("%v: length %d for batch %d, which has %d examples of length %d", tt.info.Task, length, i, b.Real, b.Len)
+			}
+
 			if b.Real > 0 {
 				want.Computed += len(b.Tokens) + len(b.DecoderTokens)
 				want.Text += countOthers(b.Mask, 0) + countOthers(b.Targets[:len(b.DecoderTokens)], Ignore)
 			}
 		}
 
-		if got, err := CountPadding(tt.info, tt.examples, p, steps); err != nil || got != want {
-			t.Errorf("%v: %+v, %v; the batches have %+v", tt.info.Task, got, err, want)
+		if got := index.CountPadding(p, steps); got != want {
+			t.Errorf("%v: %+v; the batches have %+v", tt.info.Task, got, want)
 		}
 	}
 }

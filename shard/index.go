@@ -13,19 +13,40 @@ type Padding struct {
 // maxCountedRows bounds the running time of CountPadding. The first steps are a fair sample of a longer job.
 const maxCountedRows = 1 << 18
 
-// CountPadding predicts how much of a job's batches will be padding, without writing a shard. It simulates the
-// given number of steps, but stops after about 262,144 rows. It fails for the same reasons as Build and Check.
-// It returns zero counts if the examples are groups of rows (see Group), which are padded only later.
-func CountPadding(info Info, examples []Example, p Sampler, steps uint64, pools ...Pool) (Padding, error) {
+// Index knows the lengths of a dataset's examples, and so predicts a job's batches before its shard is written.
+type Index struct{ set *Set }
+
+// NewIndex indexes the examples for a sampler. It fails for the same reasons as Build and Check.
+func NewIndex(info Info, examples []Example, p Sampler, pools ...Pool) (Index, error) {
 	s, err := indexOf(info, examples, pools)
 	if err != nil {
-		return Padding{}, err
+		return Index{}, err
 	}
-	if err := s.Check(p); err != nil {
-		return Padding{}, err
+	return Index{set: s}, s.Check(p)
+}
+
+// LaneLengths returns the padded length of each lane's rows in a step, or 0 for a lane without examples. The examples
+// must not be groups of rows.
+func (x Index) LaneLengths(p Sampler, step uint64) []int {
+	lengths := make([]int, p.Lanes)
+
+	var picks []pick
+	for lane := range lengths {
+		picks = x.set.lanePicks(picks, p, step, lane)
+		if len(picks) > 0 {
+			lengths[lane] = p.length(picks)
+		}
 	}
-	if info.Task.HasGroups() {
-		return Padding{}, nil
+	return lengths
+}
+
+// CountPadding predicts how much of a job's batches will be padding. It simulates the given number of steps, but stops
+// after about 262,144 rows. It returns zero counts if the examples are groups of rows (see Group), which are padded
+// only later.
+func (x Index) CountPadding(p Sampler, steps uint64) Padding {
+	s := x.set
+	if s.Info().Task.HasGroups() {
+		return Padding{}
 	}
 
 	maxSteps := uint64(max(1, maxCountedRows/(p.Lanes*p.MicroBatch)))
@@ -38,7 +59,7 @@ func CountPadding(info Info, examples []Example, p Sampler, steps uint64, pools 
 			count.add(s, p, picks)
 		}
 	}
-	return count, nil
+	return count
 }
 
 // add counts a lane's batch. A lane without examples computes nothing.

@@ -1,0 +1,253 @@
+package estimate
+
+import (
+	"cmp"
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+
+	"carillon/backend"
+	"carillon/plan"
+	"carillon/plan/memory"
+	"carillon/plan/steptime"
+)
+
+const (
+	busyEnough      = 0.8 // the fraction of a step for which the devices should be busy
+	mostlyIdle      = 0.5 // below this fraction, the user is warned
+	worthAdvising   = 0.9 // a setting is advised only if it cuts a step's time to this fraction or less
+	maxAdvisedLanes = 512
+)
+
+// LocalWarnings says why a job will be slow on this machine's GPUs or TPUs, and which settings would help. planned is
+// the job's memory plan for the backend c. If the device's speed is unknown, the advice has no figures.
+func LocalWarnings(p *plan.Plan, planned memory.Plan, c backend.Choice) []string {
+	j := setup{plan: p, memoryPlan: planned, hasBF16: c.HasBF16()}
+	j.Machines = steptime.Machines{Count: 1, Devices: len(c.Devices), Cores: runtime.GOMAXPROCS(0)}
+	j.Device, _ = steptime.DeviceOf(c.Device, c.Memory)
+
+	j, err := j.withCosts()
+	if err != nil {
+		return []string{"the job's speed is not estimated: " + err.Error()}
+	}
+	return j.warnings()
+}
+
+func (j setup) warnings() []string {
+	all := []string{j.offloadingWarning(), j.kernelAdvice()}
+	if j.costs != nil {
+		all = append(all, j.idleWarning(), j.scalingWarning())
+	}
+	return slices.DeleteFunc(all, func(text string) bool { return text == "" })
+}
+
+// setting is a recipe key that may make a job faster if it is true.
+type setting struct {
+	key     string
+	applies func(setup) bool
+	enable  func(*memory.Plan)
+}
+
+var (
+	bf16 = setting{
+		key:     "bf16",
+		applies: func(j setup) bool { return j.hasBF16 && !j.memoryPlan.BF16 },
+		enable:  func(m *memory.Plan) { m.BF16 = true },
+	}
+	flashAttention = setting{
+		key: "flash_attention",
+		applies: func(j setup) bool {
+			m := j.memoryPlan
+			return j.hasBF16 && m.BF16 && !m.FlashAttention && m.Base.CouldFlash && m.Kind != backend.TPU
+		},
+		enable: func(m *memory.Plan) { m.FlashAttention = true },
+	}
+	gradientCheckpointing = setting{
+		key:     "gradient_checkpointing",
+		applies: func(j setup) bool { return !j.memoryPlan.GradientCheckpointing },
+		enable:  func(m *memory.Plan) { m.GradientCheckpointing = true },
+	}
+	loadIn4Bit = setting{
+		key:     "load_in_4bit",
+		applies: func(j setup) bool { return j.memoryPlan.BaseBits() == 0 && j.memoryPlan.Method != "full" },
+		enable:  func(m *memory.Plan) { m.LoadIn4Bit = true },
+	}
+)
+
+// enable returns the setup with the settings turned on. ok is false if one of them does not apply to the job.
+func (j setup) enable(settings ...setting) (changed setup, ok bool) {
+	changed = j
+	for _, s := range settings {
+		if !s.applies(j) {
+			return j, false
+		}
+		s.enable(&changed.memoryPlan)
+	}
+
+	var err error
+	changed.memoryPlan, err = changed.memoryPlan.OnBackend()
+	return changed, err == nil
+}
+
+// gainOf says how much faster a step is in a setup from enable. It returns "" if the estimate shows no clear gain.
+func (j setup) gainOf(changed setup) string {
+	if j.costs == nil {
+		return "may be faster"
+	}
+
+	changed, err := changed.withCosts()
+	if err != nil {
+		return "" // The job does not support these settings.
+	}
+
+	ratio := changed.step().Seconds() / j.step().Seconds()
+	if ratio > worthAdvising {
+		return ""
+	}
+	return fmt.Sprintf("would take an estimated %.0f %% of the time", 100*ratio)
+}
+
+// againstOffloading lists the ways to save device memory, from the least to the most change of the result.
+var againstOffloading = [][]setting{
+	{gradientCheckpointing},
+	{bf16},
+	{bf16, gradientCheckpointing},
+	{loadIn4Bit},
+	{loadIn4Bit, gradientCheckpointing},
+}
+
+// offloads reports whether the job's steps do not fit on a device. Without an estimate, the longest batch decides.
+func (j setup) offloads() bool {
+	if j.costs == nil {
+		return j.memoryPlan.Predict().Offloaded() > 0
+	}
+	return j.step().Offloaded > 0
+}
+
+func (j setup) offloadingWarning() string {
+	if !j.offloads() {
+		return ""
+	}
+
+	text := fmt.Sprintf("the job does not fit into the device's %s, and offloads to the host",
+		humanize.Bytes(uint64(j.memoryPlan.DeviceMemory)))
+	if j.costs != nil {
+		text += ", which copies " + humanize.Bytes(uint64(j.step().Offloaded)) + " in a step"
+	}
+
+	for _, settings := range againstOffloading {
+		changed, ok := j.enable(settings...)
+		if !ok || changed.memoryPlan.Predict().Offloaded() > 0 {
+			continue
+		}
+		gain := j.gainOf(changed)
+		if gain == "" {
+			continue
+		}
+
+		var keys []string
+		for _, s := range settings {
+			keys = append(keys, s.key+": true")
+		}
+		return fmt.Sprintf("%s; with %s it fits, and a step %s, but the result may differ",
+			text, strings.Join(keys, " and "), gain)
+	}
+	return text
+}
+
+// kernelAdvice suggests bf16 or flash attention.
+func (j setup) kernelAdvice() string {
+	gainWith := func(s setting) string {
+		if changed, ok := j.enable(s); ok {
+			return j.gainOf(changed)
+		}
+		return ""
+	}
+
+	if gain := gainWith(bf16); gain != "" {
+		return "this job multiplies in float32. With bf16: true a step " + gain + "; the result would not be bitwise identical"
+	}
+	if gain := gainWith(flashAttention); gain != "" {
+		return "this job could use flash_attention: true, with which a step " + gain + ". " +
+			"It has never run on a real GPU, so the device test would try it first"
+	}
+	return ""
+}
+
+// betterMachines holds the advice for each resource that can be the bottleneck of a step.
+var betterMachines = map[string]string{
+	steptime.Link:     "use a faster link, or fewer machines",
+	steptime.Sending:  "use more cores, or fewer machines",
+	steptime.Summing:  "use more cores",
+	steptime.Updating: "use more cores",
+}
+
+func (j setup) idleWarning() string {
+	step := j.step()
+	waitsForOffloading := step.Limit() == steptime.Copies && step.Offloaded > step.Copied/2
+	if step.Busy >= mostlyIdle || waitsForOffloading {
+		return ""
+	}
+
+	lanes := j.memoryPlan.Lanes
+	devices := j.Count * j.Devices
+	remedy := betterMachines[step.Limit()]
+	if devices > 1 {
+		remedy = cmp.Or(remedy, "use fewer devices")
+	}
+
+	var remedies []string
+	switch busyLanes, _ := j.busyLanes(); {
+	case busyLanes > 0:
+		remedies = append(remedies, fmt.Sprintf("set lanes: %d and micro_batch_size: %d, if the job can learn from so large a batch",
+			busyLanes, j.memoryPlan.MicroBatchSize))
+	case lanes < devices:
+		remedies = append(remedies,
+			fmt.Sprintf("%d of the %d devices have no lane: set lanes: %[2]d or a multiple", devices-lanes, devices))
+	}
+	if remedy != "" {
+		remedies = append(remedies, remedy)
+	}
+
+	advice := cmp.Or(strings.Join(remedies, ", or "), "they wait for "+step.Limit())
+	return fmt.Sprintf("the devices would be idle for %.0f %% of the time; %s", 100*(1-step.Busy), advice)
+}
+
+// busyLanes returns a larger number of lanes that keeps the devices busy enough and fits into memory, and the host
+// memory that a machine then needs. It doubles the lanes of each device, and returns zeros if no number will do.
+func (j setup) busyLanes() (lanes int, hostBytes int64) {
+	if j.step().Busy >= busyEnough {
+		return 0, 0
+	}
+
+	for lanes = j.Count * j.Devices; lanes <= maxAdvisedLanes; lanes *= 2 {
+		tried := j
+		tried.memoryPlan.Lanes = lanes
+
+		helps := lanes > j.memoryPlan.Lanes && tried.step().Busy >= busyEnough
+		if helps && tried.memoryPlan.CheckMachine(j.Memory) == nil {
+			return lanes, tried.memoryPlan.Predict().Lost.Host()
+		}
+	}
+	return 0, 0
+}
+
+// scalingWarning warns if one machine would be about as fast as all of them.
+func (j setup) scalingWarning() string {
+	if j.Count == 1 {
+		return ""
+	}
+
+	one := j
+	one.Count = 1
+	together := j.step().Seconds()
+	alone := one.step().Seconds()
+	if together <= worthAdvising*alone {
+		return ""
+	}
+	return fmt.Sprintf("more machines do not help this job: a step takes %s on %d, and %s on one",
+		seconds(together), j.Count, seconds(alone))
+}

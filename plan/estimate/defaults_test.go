@@ -1,0 +1,188 @@
+package estimate
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/dustin/go-humanize"
+
+	"carillon/internal/testtool"
+	"carillon/internal/tokenizer/tokenizertest"
+	"carillon/job"
+	"carillon/job/recipe"
+	"carillon/plan"
+	"carillon/plan/steptime"
+	"carillon/run"
+)
+
+var update = flag.Bool("update", false, "write the table in "+defaultJobsPage)
+
+const defaultJobsPage = "../../docs/reference/default-jobs.md"
+
+// workload is a model's config.json with a dataset. The lengths of the texts are log-normal, and each byte is a token.
+type workload struct {
+	name, config string
+	record       string // a format with a text and a class
+	records      int
+	median       float64
+}
+
+const (
+	chatRecord  = `{"prompt": "Write %[2]d.", "completion": %[1]q}`
+	classRecord = `{"text": %q, "label": "class %d"}`
+)
+
+var (
+	bertBase = workload{name: "BERT-base", record: classRecord, records: 20_000, median: 30,
+		config: `{"model_type": "bert", "vocab_size": 30522, "hidden_size": 768, "intermediate_size": 3072, "num_hidden_layers": 12,
+		"num_attention_heads": 12, "max_position_embeddings": 512, "type_vocab_size": 2}`}
+	qwen05B = workload{name: "0.5B", record: chatRecord, records: 5000, median: 160,
+		config: `{"model_type": "qwen2", "vocab_size": 151936, "hidden_size": 896, "intermediate_size": 4864, "num_hidden_layers": 24,
+		"num_attention_heads": 14, "num_key_value_heads": 2, "max_position_embeddings": 32768, "tie_word_embeddings": true,
+		"torch_dtype": "bfloat16"}`}
+	llama8B = workload{name: "8B", record: chatRecord, records: 5000, median: 160,
+		config: `{"model_type": "llama", "vocab_size": 128256, "hidden_size": 4096, "intermediate_size": 14336, "num_hidden_layers": 32,
+		"num_attention_heads": 32, "num_key_value_heads": 8, "max_position_embeddings": 8192, "tie_word_embeddings": false,
+		"torch_dtype": "bfloat16"}`}
+)
+
+func (w workload) plan(t *testing.T, set ...string) *plan.Plan {
+	random := rand.New(rand.NewPCG(1, 2))
+
+	var records []byte
+	for i := range w.records {
+		text := make([]byte, int(w.median*math.Exp(0.6*random.NormFloat64())))
+		for k := range text {
+			text[k] = "abcdefgh "[random.IntN(9)]
+		}
+		records = fmt.Appendf(records, w.record+"\n", text, i%2)
+	}
+
+	dir := t.TempDir()
+	data := filepath.Join(dir, "data.jsonl")
+	err := errors.Join(tokenizertest.Write(dir, "", 257, "</s>"),
+		os.WriteFile(data, records, 0o644),
+		os.WriteFile(filepath.Join(dir, "config.json"), []byte(w.config), 0o644))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	r, err := recipe.New(dir, job.Dataset{Path: data}).With(set...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p, err := plan.MakePreview(t.Context(), run.Env{}, r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+func machinesOf(t *testing.T, count int, devices string, cores int) (m steptime.Machines) {
+	m = steptime.Machines{Count: count, Cores: cores, Link: 10e9}
+
+	var err error
+	if m.Devices, m.Device, err = steptime.ParseDevices(devices); err != nil {
+		t.Fatal(err)
+	}
+	return m
+}
+
+const defaultJobsHead = `| Model | Method | GPUs | Settings | Host memory | GPU memory | Copied per step | Step | Busy | Tokens/s |
+|---|---|---|---|---|---|---|---|---|---|
+`
+
+// A change of a default, or of the estimate, shows here what it does to the jobs that users run.
+func TestTheTableOfDefaultJobs(t *testing.T) {
+	if !*update {
+		testtool.Long(t)
+	}
+
+	machines := []steptime.Machines{
+		machinesOf(t, 1, "T4", 4), machinesOf(t, 1, "RTX4090", 8), machinesOf(t, 1, "8xA100-80GB", 96), machinesOf(t, 4, "L4", 4),
+	}
+
+	table := defaultJobsHead
+	for _, w := range []workload{bertBase, qwen05B, llama8B} {
+		for _, method := range []string{"lora", "full"} {
+			p := w.plan(t, "method="+method)
+			for _, m := range machines {
+				table += fmt.Sprintf("| %s | %s | %s |\n", w.name, method, strings.Join(cellsOf(t, p, m), " | "))
+			}
+		}
+	}
+
+	page, err := os.ReadFile(defaultJobsPage)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	introduction, _, _ := strings.Cut(string(page), defaultJobsHead)
+	if *update {
+		if err := os.WriteFile(defaultJobsPage, []byte(introduction+table), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	} else if string(page) != introduction+table {
+		t.Errorf("the table has changed; if you mean that, run go test ./plan/estimate -run DefaultJobs -update\n%s", table)
+	}
+}
+
+func cellsOf(t *testing.T, p *plan.Plan, m steptime.Machines) []string {
+	j, err := newSetup(p, m)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	s := j.memoryPlan
+	settings := fmt.Sprintf("%d x %d, rate %g, %g epochs", s.Lanes, s.MicroBatchSize, s.LearningRate, s.NumEpochs)
+	if s.BF16 {
+		settings += ", bf16"
+	}
+	if s.GradientCheckpointing {
+		settings += ", checkpointing"
+	}
+
+	node := s.Predict().Node
+	cells := []string{
+		fmt.Sprintf("%d %s", m.Count*m.Devices, m.Device.Name),
+		settings,
+		humanize.Bytes(uint64(node.Host())),
+		humanize.Bytes(uint64(node.Device())),
+	}
+	if s.CheckMachine(0) != nil {
+		return append(cells, "does not fit", "", "", "")
+	}
+
+	step := j.step()
+	return append(cells,
+		humanize.Bytes(uint64(step.Copied)),
+		seconds(step.Seconds()),
+		fmt.Sprintf("%.0f %%", 100*step.Busy),
+		humanize.Comma(int64(j.tokens()/step.Seconds())))
+}
+
+// With XLA's compiler for an L4 and the real offloading code, this job copies 153 GB in a step, and 0.76 GB with gradient
+// checkpointing.
+func TestTheAdviceAgainstOffloadingEndsIt(t *testing.T) {
+	testtool.Long(t)
+	m := machinesOf(t, 1, "RTX4090", 8)
+	set := []string{"bf16=true", "lanes=8", "micro_batch_size=1", "length_buckets=2048"}
+
+	before := estimate(t, llama8B.plan(t, set...), m)
+	after := estimate(t, llama8B.plan(t, append(set, "gradient_checkpointing=true")...), m)
+	checkNear(t, "bytes copied", before.Step.Copied, 153e9, 0.2)
+	checkNear(t, "bytes copied with gradient checkpointing", after.Step.Copied, 0.76e9, 0.02)
+
+	want := fmt.Sprintf("with gradient_checkpointing: true it fits, and a step would take an estimated %.0f %%",
+		100*after.Step.Seconds()/before.Step.Seconds())
+	if !strings.Contains(strings.Join(before.Warnings, "\n"), want) {
+		t.Errorf("the warnings are %q, want %q", before.Warnings, want)
+	}
+}

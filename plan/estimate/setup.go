@@ -1,0 +1,121 @@
+package estimate
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"carillon/allreduce"
+	"carillon/backend"
+	"carillon/model"
+	"carillon/model/cost"
+	"carillon/plan"
+	"carillon/plan/memory"
+	"carillon/plan/steptime"
+	"carillon/shard"
+)
+
+// setup combines a job with the machines that it would run on.
+type setup struct {
+	steptime.Machines
+	hasBF16    bool // whether the devices have hardware for bfloat16
+	plan       *plan.Plan
+	memoryPlan memory.Plan       // has the settings, which may differ from the plan's
+	costs      map[int]cost.Lane // nil if only the memory can be predicted
+}
+
+func newSetup(p *plan.Plan, m steptime.Machines) (setup, error) {
+	if err := checkHasStepTime(p); err != nil {
+		return setup{}, err
+	}
+	if err := m.Check(); err != nil {
+		return setup{}, err
+	}
+
+	const defaultCoresPerDevice = 12
+	m.Cores = cmp.Or(m.Cores, defaultCoresPerDevice*m.Devices)
+
+	planned := memory.NewPlan(p.Spec, p.Base)
+	planned.Nodes = m.Count
+	planned.Kind = m.Device.Kind
+	planned.Devices = m.Devices
+	planned.DeviceMemory = int64(backend.UsableMemory(m.Device.Memory))
+	if p.CheckWeights() != nil {
+		planned.ReinitWeights = true // Take the tensors from config.json.
+	}
+
+	planned, err := planned.OnBackend()
+	if err != nil {
+		return setup{}, err
+	}
+
+	hasBF16 := backend.Choice{Kind: m.Device.Kind, Device: m.Device.Name}.HasBF16()
+	return setup{Machines: m, hasBF16: hasBF16, plan: p, memoryPlan: planned}.withCosts()
+}
+
+// checkHasStepTime returns an error if the time of a job's steps cannot be estimated.
+func checkHasStepTime(p *plan.Plan) error {
+	switch {
+	case p.Spec.IsFitted():
+		return fmt.Errorf("method %s runs on one machine, and is not estimated", p.Spec.Method)
+	case p.Spec.TaskType.HasGroups():
+		return fmt.Errorf("task_type %s runs a varying number of passes in a lane, and is not estimated", p.Spec.TaskType)
+	case !p.HasData():
+		return errors.New("a job that continues a checkpoint is not estimated; expected the plan of a new job")
+	}
+	return nil
+}
+
+// withCosts adds the costs of the lanes, if the device is known and the job's steps can be estimated.
+func (j setup) withCosts() (_ setup, err error) {
+	if j.Device.Name != "" && checkHasStepTime(j.plan) == nil {
+		j.costs, err = model.LaneCosts(j.memoryPlan.Kind, j.memoryPlan.Settings)
+	}
+	return j, err
+}
+
+// sampledLanes is about how many lanes an estimate draws.
+const sampledLanes = 1024
+
+// sample returns the padded length of each lane in the job's first steps.
+func (j setup) sample() (steps [][]int) {
+	sampler := shard.Sampler(j.plan.Spec.SamplerConfig())
+	sampler.Lanes = j.memoryPlan.Lanes
+	sampler.Epochs = 0 // The data never runs out, so no lane is empty.
+
+	for step := range uint64(max(1, sampledLanes/sampler.Lanes)) {
+		steps = append(steps, j.plan.Index().LaneLengths(sampler, step))
+	}
+	return steps
+}
+
+// tokens returns the mean number of input tokens in a step, including padding.
+func (j setup) tokens() float64 {
+	steps := j.sample()
+
+	total := 0
+	for _, lengths := range steps {
+		for _, length := range lengths {
+			total += j.memoryPlan.MicroBatchSize * length
+		}
+	}
+	return float64(total) / float64(len(steps))
+}
+
+func (j setup) step() steptime.Step {
+	m := j.memoryPlan
+
+	// Package recipe has validated the codec and the algorithm, so these calls cannot fail.
+	quantizer, _ := allreduce.NewQuantizer(allreduce.Codec(m.Compression), m.Lanes)
+	algorithm, _ := allreduce.ParseAlgorithm(m.Algorithm)
+
+	return steptime.Of(steptime.Job{
+		Steps:        j.sample(),
+		Costs:        j.costs,
+		Quantizer:    quantizer,
+		Algorithm:    algorithm,
+		Memory:       m.Base.Memory,
+		LaneGradient: m.LaneGradient(),
+		DeviceMemory: m.DeviceMemory,
+	}, j.Machines)
+}

@@ -1,0 +1,65 @@
+package steptime
+
+import (
+	"slices"
+
+	"carillon/backend/offload"
+)
+
+// offloading is what a device copies in a step because its memory is too small.
+type offloading struct {
+	forward, backward traffic
+}
+
+// traffic is a number of bytes, and the seconds for which a device waits for them.
+type traffic struct {
+	bytes, wait float64
+}
+
+// offloading follows the order of eviction in package offload: saved activations go first, and then weights.
+func (r rates) offloading(j Job, lanes []lane) (o offloading) {
+	if j.DeviceMemory == 0 {
+		return o
+	}
+
+	atOnce := 1
+	if j.keepsLanesOpen() {
+		atOnce = len(lanes)
+	}
+
+	for open := range slices.Chunk(lanes, atOnce) {
+		var saved, workspace, forward, backward float64
+		for _, l := range open {
+			saved += float64(l.Saved + j.LaneGradient)
+			workspace = max(workspace, float64(l.Workspace))
+			forward += sum(l.forward)
+			backward += sum(l.backward)
+		}
+
+		frozen := float64(j.Memory.Frozen)
+		weights := frozen + float64(j.Memory.Trained)
+		room := float64(offload.Budget(j.DeviceMemory)) - workspace - weights
+
+		// These are the fractions of the activations and of the weights that do not fit.
+		ofSaved := min(1, max(0, saved-room)/max(1, saved))
+		ofWeights := min(1, max(0, -room)/weights)
+
+		// Each lane uploads the missing frozen weights in both passes. Trained weights are used by all lanes in turn,
+		// and their upload for the forward pass is a part of every step.
+		frozenBytes := ofWeights * frozen * float64(len(open))
+		trainedBytes := ofWeights * float64(j.Memory.Trained)
+		savedBytes := ofSaved * saved
+
+		// A layer's uploads overlap only with the program before it. Evicting activations overlaps with nothing.
+		o.forward.add(r, frozenBytes, ofWeights*forward)
+		o.forward.add(r, savedBytes, 0)
+		o.backward.add(r, frozenBytes+trainedBytes+savedBytes, ofSaved*backward)
+	}
+	return o
+}
+
+// add counts a copy, of which up to overlap seconds run beside programs.
+func (t *traffic) add(r rates, bytes, overlap float64) {
+	t.bytes += bytes
+	t.wait += max(0, bytes/r.copy-overlap)
+}
