@@ -9,6 +9,8 @@ import (
 
 // trained describes the job for its export and evaluation.
 func (t *training) trained() finish.Job {
+	_, isLocal := t.runner().(Local)
+
 	return finish.Job{
 		Env:    t.env,
 		Run:    t.run,
@@ -18,6 +20,7 @@ func (t *training) trained() finish.Job {
 		Store:  t.store,
 
 		TotalSteps:    t.spec.TotalSteps(t.data.train),
+		TrainedHere:   isLocal,
 		HasValidation: t.data.validation > 0,
 		Files:         t.evalFiles,
 		Examples:      t.examples,

@@ -7,6 +7,7 @@ import (
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/shapes"
 
+	"carillon/backend"
 	"carillon/internal/parallel"
 	"carillon/internal/safetensors"
 	"carillon/model/precision"
@@ -19,13 +20,24 @@ type bufferKey struct {
 	format precision.Format
 }
 
-// formatOf returns the format in which the device stores a frozen parameter. bf16 is the job's setting of that name.
+// formatOf returns the format in which the backend stores a frozen parameter. bf16 is the job's setting of that name.
 func (m *Model) formatOf(d nn.Decl, bf16 bool) precision.Format {
+	return m.formatOn(m.backendKind, d, bf16)
+}
+
+func (m *Model) formatOn(kind string, d nn.Decl, bf16 bool) precision.Format {
+	isFrozen := d.Key == ""
+
+	// A device keeps a matrix in the type of its file. That rounds nothing, and the matmuls still use float32.
+	asStored := backend.IsDevice(kind) && d.Matrix && isFrozen
+
 	switch quantized := precision.Quantized(m.options.Bits); {
-	case quantized != nil && d.InBlock && d.Key == "":
+	case quantized != nil && d.InBlock && isFrozen:
 		return quantized
-	case bf16 && d.Matrix:
+	case bf16 && d.Matrix, asStored && m.stored[d.Name] == safetensors.BF16:
 		return precision.BFloat16
+	case asStored && m.stored[d.Name] == safetensors.F16:
+		return precision.Float16
 	}
 	return precision.Float32
 }

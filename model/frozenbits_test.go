@@ -1,6 +1,7 @@
 package model
 
 import (
+	"bytes"
 	"flag"
 	"fmt"
 	"os"
@@ -93,6 +94,44 @@ func wantExpandedBits(t *testing.T, be *backend.Backend, dir string, bits int) {
 	if !slices.Equal(got, want) || small >= large {
 		t.Errorf("the gradient is off by %g, with %d bytes instead of %d; want the same bits from less", furthest(got, want), small, large)
 	}
+}
+
+func TestADeviceKeepsFrozenWeightsInTheTypeOfTheirFile(t *testing.T) {
+	for _, dtype := range []safetensors.DType{safetensors.BF16, safetensors.F16} {
+		half := copyAs(t, "testdata/llama", dtype)
+		got, small := gradientOn(t, backendtest.FakeGPUOnGo(t, 0), half, 0)
+		want, large := gradientOn(t, backendtest.FakeGPUOnGo(t, 0), copyAs(t, half, safetensors.F32), 0)
+
+		if !slices.Equal(got, want) || small > large*6/10 {
+			t.Errorf("%s: the gradient is off by %g, with %d bytes instead of %d; want the same bits from about half",
+				dtype, furthest(got, want), small, large)
+		}
+		if predicted := FootprintIn(half); predicted != (Footprint{OnCPU: large, OnDevice: small}) {
+			t.Errorf("%s: %+v are predicted; want %d and %d", dtype, predicted, large, small)
+		}
+	}
+}
+
+// copyAs copies a model, and converts its tensors.
+func copyAs(t *testing.T, dir string, dtype safetensors.DType) string {
+	files, err := safetensors.OpenDir(dir)
+	check(t, err)
+	defer files.Close()
+
+	var tensors []safetensors.Tensor
+	for _, info := range files.Tensors() {
+		x := make([]float32, info.Size())
+		check(t, files.Float32(info.Name, x))
+		tensors = append(tensors, safetensors.Tensor{Name: info.Name, Shape: info.Shape, Data: x})
+	}
+
+	var weights bytes.Buffer
+	check(t, safetensors.Write(&weights, dtype, tensors))
+
+	out := t.TempDir()
+	check(t, os.CopyFS(out, os.DirFS(dir)))
+	check(t, os.WriteFile(filepath.Join(out, "model.safetensors"), weights.Bytes(), 0o644))
+	return out
 }
 
 var quantizedBase = flag.String("quantized.base", "", "a published model's `directory`, for TestAQuantizedPublishedModel")

@@ -80,17 +80,3 @@ func hashDir(ctx context.Context, dir string, opts Options) (sum [sha256.Size]by
 	}
 	return sha256.Sum256([]byte(lines.String())), nil
 }
-
-// ParametersIn returns the number of parameters in the weight files in dir, or 0 if it cannot open them.
-func ParametersIn(dir string) (n int) {
-	weights, err := safetensors.OpenDir(dir)
-	if err != nil {
-		return 0
-	}
-	defer weights.Close()
-
-	for _, t := range weights.Tensors() {
-		n += t.Size()
-	}
-	return n
-}

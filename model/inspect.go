@@ -16,7 +16,6 @@ import (
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/methods"
-	"carillon/model/precision"
 	"carillon/nn"
 )
 
@@ -27,7 +26,7 @@ type Facts struct {
 	Trainables    []Param           // the tensors that the method trains, in their order in the flat parameter vector
 	TrainableSize int               // the number of trainable parameters
 	Total         int               // the number of all parameters, including those that the method and the head add
-	TotalBytes    int64             // the parameters' device memory in an evaluation, which ignores the setting bf16
+	Weights       Footprint         // the memory of all parameters in inference, which ignores the setting bf16
 	VirtualTokens int               // the number of positions that prompt tuning or prefix tuning occupies
 	Memory        Memory            // the memory that a gradient needs
 	CouldFlash    bool              // whether the model and the recipe allow flash attention
@@ -214,6 +213,13 @@ func inspectWith(settings Settings, kind string, fn func(*Session) error) (f Fac
 	}
 	defer m.compute.Finalize()
 
+	// Only method full can start from random weights. With another method, they stand in for missing files.
+	if settings.ReinitWeights && settings.Method != "full" {
+		if err := m.assumeConfigDType(); err != nil {
+			return f, err
+		}
+	}
+
 	f.Config = m.config
 	m.backendKind = kind
 	if settings.Method != "" {
@@ -272,7 +278,7 @@ func (f *Facts) declare(m *Model, settings Settings, fn func(*Session) error) er
 		f.Total += d.Size()
 		staysOnHost := d.PerToken && d.Key == ""
 		if !staysOnHost {
-			f.TotalBytes += precision.Bytes(m.formatOf(d, false), d.Shape)
+			f.Weights = f.Weights.Plus(m.footprintOf(d))
 		}
 	}
 

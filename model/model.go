@@ -88,8 +88,9 @@ type Model struct {
 	hash        func() ([sha256.Size]byte, error) // the result of HashDir, computed on first use
 	params      []nn.Decl                         // parameters that the files hold
 	dir         string
-	replicas    []*Model          // the same model on other devices, to which m also moves the frozen parameters
-	tensors     map[string]string // parameter -> tensor in dir's files; nil with ReinitWeights
+	replicas    []*Model                     // the same model on other devices, to which m also moves the frozen parameters
+	tensors     map[string]string            // parameter -> tensor in dir's files; nil with ReinitWeights
+	stored      map[string]safetensors.DType // parameter -> the type of its tensor
 
 	mu       sync.Mutex                     // guards the fields below
 	buffers  map[bufferKey][]compute.Buffer // frozen parameters on the device
@@ -140,6 +141,7 @@ func open(be compute.Backend, dir string, opts Options) (_ *Model, err error) {
 		dir:      dir,
 		options:  opts,
 		buffers:  map[bufferKey][]compute.Buffer{},
+		stored:   map[string]safetensors.DType{},
 		programs: backend.NewPrograms(be),
 		hash:     sync.OnceValues(func() ([sha256.Size]byte, error) { return HashDir(dir, opts) }),
 	}

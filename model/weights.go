@@ -1,12 +1,15 @@
 package model
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
+	"path/filepath"
 	"slices"
 
+	"carillon/internal/bounded"
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
 	"carillon/job/rng"
@@ -94,7 +97,32 @@ func (m *Model) applyMatch(p fileParams, files *safetensors.Dir) error {
 		}
 	}
 
+	types := map[string]safetensors.DType{}
+	for _, t := range files.Tensors() {
+		types[t.Name] = t.DType
+	}
+	for name, tensor := range m.tensors {
+		m.stored[name] = types[tensor]
+	}
+
 	return found.checkCopies(files)
+}
+
+// assumeConfigDType gives all parameters the type that config.json names, for a model whose weights are not downloaded.
+func (m *Model) assumeConfigDType() error {
+	var config struct {
+		DType      string `json:"dtype"`
+		TorchDType string `json:"torch_dtype"` // the key before transformers 4.56
+	}
+	if err := bounded.ReadJSON(filepath.Join(m.dir, "config.json"), bounded.Config, &config); err != nil {
+		return err
+	}
+
+	halves := map[string]safetensors.DType{"bfloat16": safetensors.BF16, "float16": safetensors.F16}
+	for _, d := range m.params {
+		m.stored[d.Name] = halves[cmp.Or(config.DType, config.TorchDType)]
+	}
+	return nil
 }
 
 // checkCopies compares copies of tied parameters with their originals.

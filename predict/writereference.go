@@ -1,12 +1,9 @@
 package predict
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 
-	"github.com/dustin/go-humanize"
-
-	"carillon/internal/hostmemory"
 	"carillon/model"
 	"carillon/run"
 )
@@ -38,8 +35,7 @@ func NoProbesWarning(why error) string {
 
 // openAndProbe loads the model in dir, runs it on the probes, and writes verify.json.
 func openAndProbe(ctx context.Context, env run.Env, dir, base string, p Probes) error {
-	float32Bytes := 4 * int64(model.ParametersIn(dir)+model.ParametersIn(base))
-	if err := CheckFits(float32Bytes); err != nil {
+	if err := CheckFits(ctx, env, model.FootprintIn(cmp.Or(base, dir))); err != nil {
 		return err
 	}
 
@@ -67,13 +63,4 @@ func (p Probes) read(ctx context.Context, env run.Env, m *Model) ([]Probe, error
 		}
 	}
 	return ReadProbes(ctx, env, p.File, m.Task, m.Input)
-}
-
-// CheckFits returns an error if a model of the given size in bytes would take over two thirds of this machine's memory.
-func CheckFits(need int64) error {
-	if have := hostmemory.Total(); have > 0 && need > have*2/3 {
-		return fmt.Errorf("the model takes %s, which is over two thirds of this machine's %s",
-			humanize.Bytes(uint64(need)), humanize.Bytes(uint64(have)))
-	}
-	return nil
 }

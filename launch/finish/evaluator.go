@@ -11,6 +11,7 @@ import (
 	"carillon/internal/durable"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/model"
 	"carillon/predict"
 	"carillon/run"
 	"carillon/run/report"
@@ -71,7 +72,7 @@ func (e *evaluator) evaluate(ctx context.Context) error {
 		e.watchAlone(ctx)
 		return nil
 	}
-	if err := e.checkCopiesFit(1); err != nil {
+	if err := e.checkCopiesFit(ctx, 1); err != nil {
 		return err
 	}
 
@@ -111,7 +112,7 @@ func (e *evaluator) evaluate(ctx context.Context) error {
 
 // withResult loads the exported model, passes it to fn, and closes it.
 func (e *evaluator) withResult(ctx context.Context, fn func(context.Context, *predict.Model) error) error {
-	if err := e.checkCopiesFit(1); err != nil {
+	if err := e.checkCopiesFit(ctx, 1); err != nil {
 		return err
 	}
 
@@ -124,8 +125,14 @@ func (e *evaluator) withResult(ctx context.Context, fn func(context.Context, *pr
 }
 
 // checkCopiesFit returns an error if the given number of copies of the model do not fit into this machine's memory.
-func (e *evaluator) checkCopiesFit(copies int64) error {
-	return predict.CheckFits(copies * e.Base.TotalBytes)
+func (e *evaluator) checkCopiesFit(ctx context.Context, copies int64) error {
+	// Training has held the same weights and more, unless bf16 has halved them.
+	if copies == 1 && e.TrainedHere && !e.Spec.BF16 {
+		return nil
+	}
+
+	one := e.Base.Weights
+	return predict.CheckFits(ctx, e.Env, model.Footprint{OnCPU: copies * one.OnCPU, OnDevice: copies * one.OnDevice})
 }
 
 // run.json lists at most this many wrong predictions and generated answers.
@@ -241,7 +248,7 @@ func (e *evaluator) addPretrainedBaselines(ctx context.Context, baselines *eval.
 	if e.Spec.ReinitWeights {
 		return nil
 	}
-	if baselines.Model.IsFull && e.checkCopiesFit(2) != nil {
+	if baselines.Model.IsFull && e.checkCopiesFit(ctx, 2) != nil {
 		return errors.New("this machine has no memory for the base model beside the result")
 	}
 

@@ -1,5 +1,5 @@
 // Package finish turns the checkpoints of a trained job into its result: the exported model, its scores beside the
-// baselines, what it has forgotten, and the report. It does not know where the job was trained.
+// baselines, what it has forgotten, and the report.
 //
 // A failed evaluation does not fail the run: the model is kept, and run.json says why it has no scores.
 package finish
@@ -25,6 +25,7 @@ type Job struct {
 	Store  objstore.Store // holds the checkpoints; nil for a job that only fits a linear model
 
 	TotalSteps    uint64 // the steps of the whole job, even if it has stopped earlier
+	TrainedHere   bool   // whether the nodes ran on this machine
 	HasValidation bool
 	Files         Files
 	// Examples returns the job's examples. A resumed job reads its data files only at the first call, which fails if they

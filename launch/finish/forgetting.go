@@ -75,7 +75,7 @@ func (e *evaluator) watchForgetting(ctx context.Context, m *predict.Model) error
 func (e *evaluator) openStart(ctx context.Context, m *predict.Model) (start *predict.Model, err error) {
 	// An adapter shares the base model's weights, but a full model needs memory for a second copy.
 	if m.IsFull {
-		if err := e.checkCopiesFit(2); err != nil {
+		if err := e.checkCopiesFit(ctx, 2); err != nil {
 			return nil, fmt.Errorf("with its base %w", err)
 		}
 	}
@@ -136,12 +136,12 @@ func (e *evaluator) addUnquantized(ctx context.Context, m *predict.Model) error 
 		return nil
 	}
 
-	float32Model := 4 * int64(e.Base.Total)
-	need := e.Base.TotalBytes + float32Model
+	unquantized := model.FootprintIn(e.Spec.BaseModel)
+	need := e.Base.Weights.Plus(unquantized)
 	if m.IsFull {
-		need += float32Model
+		need = need.Plus(model.FootprintIn(e.Run.Export))
 	}
-	if err := predict.CheckFits(need); err != nil {
+	if err := predict.CheckFits(ctx, e.Env, need); err != nil {
 		return fmt.Errorf("with its unquantized base %w", err)
 	}
 
@@ -193,7 +193,7 @@ func (e *evaluator) addCurves(ctx context.Context, m *predict.Model, watches []*
 		return nil
 	}
 	if m.IsFull {
-		if err := e.checkCopiesFit(3); err != nil {
+		if err := e.checkCopiesFit(ctx, 3); err != nil {
 			return fmt.Errorf("with its base and an earlier state %w", err)
 		}
 	}

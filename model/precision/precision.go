@@ -6,10 +6,12 @@ package precision
 import (
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/dtypes/bfloat16"
+	"github.com/gomlx/compute/dtypes/float16"
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/internal/parallel"
+	"carillon/internal/safetensors"
 )
 
 // A Format stores a float32 tensor as one or more tensors, such as codes and scales. Formats can be compared with ==.
@@ -28,6 +30,7 @@ type Format interface {
 var (
 	Float32  Format = float32Format{}
 	BFloat16 Format = bfloat16Format{}
+	Float16  Format = float16Format{}
 	Int8     Format = int8Format{} // 8.5 bits per value
 	NF4      Format = nf4Format{}  // 4.5 bits per value
 )
@@ -97,5 +100,32 @@ func (bfloat16Format) Decode(stored []*Node, _ []int) *Node {
 func (bfloat16Format) Round(x []float32) {
 	for i := range x {
 		x[i] = bfloat16.FromFloat32(x[i]).Float32()
+	}
+}
+
+// float16Format is IEEE 754's binary16. It rounds to nearest, ties to even.
+type float16Format struct{}
+
+func (float16Format) Shapes(dims []int) []shapes.Shape {
+	return []shapes.Shape{shapes.Make(dtypes.Float16, dims...)}
+}
+
+func (float16Format) Encode(x []float32) []any {
+	half := make([]float16.Float16, len(x))
+	parallel.Chunks(len(x), chunk, func(from, to int) {
+		for i := from; i < to; i++ {
+			half[i] = float16.FromBits(safetensors.ToFloat16(x[i]))
+		}
+	})
+	return []any{half}
+}
+
+func (float16Format) Decode(stored []*Node, _ []int) *Node {
+	return ConvertDType(stored[0], dtypes.Float32)
+}
+
+func (float16Format) Round(x []float32) {
+	for i := range x {
+		x[i] = safetensors.FromFloat16(safetensors.ToFloat16(x[i]))
 	}
 }

@@ -48,7 +48,7 @@ func decoder(be *backend.Backend, f precision.Format, x []float32, dims ...int) 
 // The tensor has a block of zeros, one of nearly denormal numbers, one of huge ones, and a short one.
 func TestAProgramExpandsToTheHostsNumbers(t *testing.T) {
 	test := func(t *testing.T, be *backend.Backend) {
-		for _, f := range []precision.Format{precision.BFloat16, precision.Int8, precision.NF4} {
+		for _, f := range []precision.Format{precision.BFloat16, precision.Float16, precision.Int8, precision.NF4} {
 			x := normal(7 * 43)
 			got := make([]float32, 7*43)
 			for i := range 64 {
