@@ -119,6 +119,7 @@ type training struct {
 	env       run.Env
 	plan      *plan.Plan
 	spec      job.Spec // the plan's spec, with absolute paths and the runner's store
+	baseHash  [32]byte
 	run       *run.Run
 	startTime time.Time
 	hasRecord bool // whether run.json has been written
@@ -160,6 +161,10 @@ func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
 	if err != nil {
 		return nil, err
 	}
+	baseHash, err := p.Base.Hash()
+	if err != nil {
+		return nil, err
+	}
 
 	record := run.Record{
 		Job:        p.Recipe.Name,
@@ -168,7 +173,7 @@ func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
 		Method:     p.Spec.Method,
 		Recipe:     written,
 		Sources:    p.Settings,
-		BaseSHA256: fmt.Sprintf("%x", p.Base.Hash),
+		BaseSHA256: fmt.Sprintf("%x", baseHash),
 		Trainable:  p.Base.TrainableSize,
 		Parameters: p.Base.Total,
 	}
@@ -178,6 +183,7 @@ func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
 		plan:      p,
 		spec:      located.Spec,
 		run:       &run.Run{Dir: dir, Record: record},
+		baseHash:  baseHash,
 		startTime: time.Now(),
 	}, nil
 }
@@ -275,7 +281,7 @@ func (t *training) begin(ctx context.Context) (err error) {
 	}
 
 	r := t.run
-	r.Identity = fmt.Sprintf("%x", recipe.Identity(t.spec, t.plan.Base.Hash, t.data.hash))
+	r.Identity = fmt.Sprintf("%x", recipe.Identity(t.spec, t.baseHash, t.data.hash))
 	r.TrackingID = t.trackingID()
 	r.DataSHA256 = t.data.hash.String()
 

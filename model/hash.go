@@ -1,7 +1,6 @@
 package model
 
 import (
-	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -51,12 +50,7 @@ func Files(dir string, opts Options) ([]string, error) {
 // HashDir returns the hash that identifies a base model: SHA-256 over lines "name sha256\n"
 // of its configuration, tokenizer files and weights, sorted by name. Missing files are
 // left out. With ReinitWeights the last line names the seed instead of the weights.
-func HashDir(dir string, opts Options) ([sha256.Size]byte, error) {
-	return hashDir(context.Background(), dir, opts)
-}
-
-// hashDir is HashDir, but opens no further file after ctx has ended.
-func hashDir(ctx context.Context, dir string, opts Options) (sum [sha256.Size]byte, err error) {
+func HashDir(dir string, opts Options) (sum [sha256.Size]byte, err error) {
 	names, err := Files(dir, opts)
 	if err != nil {
 		return sum, err
@@ -64,10 +58,6 @@ func hashDir(ctx context.Context, dir string, opts Options) (sum [sha256.Size]by
 
 	var lines strings.Builder
 	for _, name := range names {
-		if err := ctx.Err(); err != nil {
-			return sum, err
-		}
-
 		h, err := filesystem.HashFile(filepath.Join(dir, name), sha256.New())
 		if err != nil {
 			return sum, err

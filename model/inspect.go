@@ -1,7 +1,6 @@
 package model
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -22,16 +21,18 @@ import (
 // Facts describes a base model and a method. The facts are found without running the model.
 type Facts struct {
 	Config
-	Hash          [sha256.Size]byte // the hash of the base model's configuration, tokenizer and weights
-	Trainables    []Param           // the tensors that the method trains, in their order in the flat parameter vector
-	TrainableSize int               // the number of trainable parameters
-	Total         int               // the number of all parameters, including those that the method and the head add
-	Weights       Footprint         // the memory of all parameters in inference, which ignores the setting bf16
-	VirtualTokens int               // the number of positions that prompt tuning or prefix tuning occupies
-	Memory        Memory            // the memory that a gradient needs
-	CouldFlash    bool              // whether the model and the recipe allow flash attention
-	HeadNote      string            // a message about what happens to the base model's task head, or ""
-	NewPooler     bool              // whether the task needs a pooler layer, such as BERT's, that the model's files lack
+	Trainables    []Param   // the tensors that the method trains, in their order in the flat parameter vector
+	TrainableSize int       // the number of trainable parameters
+	Total         int       // the number of all parameters, including those that the method and the head add
+	Weights       Footprint // the memory of all parameters in inference, which ignores the setting bf16
+	VirtualTokens int       // the number of positions that prompt tuning or prefix tuning occupies
+	Memory        Memory    // the memory that a gradient needs
+	CouldFlash    bool      // whether the model and the recipe allow flash attention
+	HeadNote      string    // a message about what happens to the base model's task head, or ""
+	NewPooler     bool      // whether the task needs a pooler layer, such as BERT's, that the model's files lack
+
+	// Hash returns the result of HashDir. Its first call reads all weights, which takes a minute for a large model.
+	Hash func() ([sha256.Size]byte, error)
 }
 
 // KindOf returns the kind of the model in dir, which determines how data is read. It returns an error if the
@@ -167,23 +168,20 @@ func HeadHasBias(dir string, task tasks.Task) bool {
 }
 
 // Inspect returns the facts of a job's base model and method, and checks that the tensors fit the configuration.
-// The method may be empty. Inspect hashes the weights, but only a session checks them for NaN.
+// The method may be empty. Only a session checks the weights for NaN.
 func Inspect(settings Settings) (Facts, error) {
-	// Hashing takes seconds for a large model, so start it now. If the model is refused, it stops after the current file.
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	hash := sync.OnceValues(func() ([sha256.Size]byte, error) { return hashDir(ctx, settings.BaseModel, settings.Options()) })
-	go func() { _, _ = hash() }()
-
 	f, err := inspect(settings, "")
 	if err != nil {
 		return f, fmt.Errorf("base model %s: %w", hub.Portable(settings.BaseModel), err)
 	}
 
-	f.Hash, err = hash()
-	if err != nil {
-		return f, fmt.Errorf("base model %s: %w", hub.Portable(settings.BaseModel), err)
-	}
+	f.Hash = sync.OnceValues(func() ([sha256.Size]byte, error) {
+		sum, err := HashDir(settings.BaseModel, settings.Options())
+		if err != nil {
+			return sum, job.BadInput(fmt.Errorf("base model %s: %w", hub.Portable(settings.BaseModel), err))
+		}
+		return sum, nil
+	})
 	return f, nil
 }
 

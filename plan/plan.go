@@ -297,11 +297,19 @@ func (p *Plan) inspect(ctx context.Context) error {
 // loadInit loads the weights of the init_from adapter, if any. It records their hash, so that jobs that start from
 // different adapters count as different jobs.
 func (p *Plan) loadInit(_ context.Context, env run.Env) (err error) {
+	if p.Spec.InitFrom == "" {
+		return nil
+	}
 	if p.noWeights != nil {
 		return nil //nolint:nilerr // Without the base model's weights there is no hash to check the adapter against.
 	}
 
-	p.Init, err = export.LoadInitWeights(model.SettingsOf(p.Spec), p.Base.Hash, p.Trainables())
+	baseHash, err := p.Base.Hash()
+	if err != nil {
+		return err
+	}
+
+	p.Init, err = export.LoadInitWeights(model.SettingsOf(p.Spec), baseHash, p.Trainables())
 	p.facts.Adapter.SHA256 = p.Init.SHA256
 	if p.Init.Note != "" {
 		p.notes = append(p.notes, "init_from: "+p.Init.Note)

@@ -73,7 +73,12 @@ func (r *Report) readModel() {
 	}
 
 	if !settings.ReinitWeights {
-		r.BaseSHA256 = hex.EncodeToString(f.Hash[:])
+		hash, err := f.Hash()
+		if err != nil {
+			r.setProblem(err)
+			return
+		}
+		r.BaseSHA256 = hex.EncodeToString(hash[:])
 	}
 }
 

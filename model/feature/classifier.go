@@ -67,13 +67,18 @@ func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
 	}
 	defer encoded.Close()
 
+	baseHash, err := t.Base.Hash()
+	if err != nil {
+		return r, err
+	}
+
 	vectors, targets := t.labeled(examples, encoded.Texts)
 	settings := t.Settings
 	c := &Classifier{
 		Format:      format,
 		Task:        settings.TaskType,
 		Base:        hub.Portable(settings.BaseModel),
-		BaseHash:    hex.EncodeToString(t.Base.Hash[:]),
+		BaseHash:    hex.EncodeToString(baseHash[:]),
 		BaseBits:    settings.BaseBits(),
 		Pooling:     PoolingOf(settings),
 		Labels:      settings.Labels,

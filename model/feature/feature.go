@@ -85,12 +85,17 @@ func (t *training) encode(ctx context.Context, examples []shard.Example) (*Encod
 	}
 	defer encoder.Close()
 
+	baseHash, err := t.Base.Hash()
+	if err != nil {
+		return nil, err
+	}
+
 	cache := Cache{
 		Dir:      t.Cache,
 		Progress: t.Progress,
 		Encoder: Encoder{
 			Config:   t.Base.Config,
-			BaseHash: hex.EncodeToString(t.Base.Hash[:]),
+			BaseHash: hex.EncodeToString(baseHash[:]),
 			BaseBits: t.Settings.BaseBits(),
 			Pooling:  PoolingOf(t.Settings),
 			Backend:  t.backend,

@@ -222,7 +222,7 @@ func TestAClassifierIsReadBack(t *testing.T) {
 	}
 
 	c := must(Load(j.Out))
-	if r.Trainable != 3*(c.Width()+1) || c.BaseHash != fmt.Sprintf("%x", j.Base.Hash) ||
+	if r.Trainable != 3*(c.Width()+1) || c.BaseHash != fmt.Sprintf("%x", must(j.Base.Hash())) ||
 		!slices.Equal(c.Labels, []string{"bell", "morning", "ring"}) {
 		t.Errorf("%+v with %d trained numbers", c, r.Trainable)
 	}

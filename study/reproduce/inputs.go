@@ -25,14 +25,18 @@ func (x *reproduction) compareInputs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	baseHash, err := x.plan.Base.Hash()
+	if err != nil {
+		return err
+	}
 
-	x.compareBase(x.plan.Base.Hash, x.plan.Recipe.Spec().BaseModel)
+	x.compareBase(baseHash, x.plan.Recipe.Spec().BaseModel)
 	if err := x.compareData(ctx, hash.String()); err != nil {
 		return err
 	}
 	x.compareSettings()
 
-	identity := fmt.Sprintf("%x", recipe.Identity(x.plan.Spec, x.plan.Base.Hash, hash))
+	identity := fmt.Sprintf("%x", recipe.Identity(x.plan.Spec, baseHash, hash))
 	if identity != x.run.Identity && x.result.Causes == nil {
 		x.explainIdentity(hash.String())
 	}

@@ -72,12 +72,16 @@ func Open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, d
 	if err != nil {
 		return nil, err
 	}
+	baseHash, err := p.Base.Hash()
+	if err != nil {
+		return nil, err
+	}
 
 	err = s.claim(record{
 		ID:             rand.Text()[:8],
 		Question:       strings.TrimPrefix(fmt.Sprintf("%s, by %s with %d folds", description, s.Metric.Key, cfg.Folds), ", "),
 		Spec:           p.Spec,
-		BaseSHA256:     fmt.Sprintf("%x", p.Base.Hash),
+		BaseSHA256:     fmt.Sprintf("%x", baseHash),
 		ExamplesSHA256: fmt.Sprintf("%x", corpus.Hash()),
 	})
 	return s, err

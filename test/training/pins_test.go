@@ -168,7 +168,7 @@ func TestPinnedPlans(t *testing.T) {
 			p := j.plan(t, env)
 			want := pins[j.name]
 			shard := must(p.WriteShard(t.Context(), env, filepath.Join(t.TempDir(), "data.shard")))
-			identity := fmt.Sprintf("%x", recipe.Identity(p.Spec, p.Base.Hash, shard))
+			identity := fmt.Sprintf("%x", recipe.Identity(p.Spec, must(p.Base.Hash()), shard))
 
 			got := pin{identity: identity[:16], shard: shard.String()[:16], adapter: want.adapter}
 			if got != want {
