@@ -50,4 +50,13 @@ type NodeMemory struct {
 	CPU    int64 `json:"cpu,omitempty"`    // main memory when training on the CPU
 	Host   int64 `json:"host,omitempty"`   // main memory when training on GPUs or TPUs
 	Device int64 `json:"device,omitempty"` // memory per GPU or TPU chip, with maximum offloading
+
+	// CPUWithoutCheckpointing is the main memory that a node on the CPU needs without gradient checkpointing. A node with a
+	// smaller share of its machine turns that on, which changes no bit. It is 0 if the recipe decides.
+	CPUWithoutCheckpointing int64 `json:"cpu_without_checkpointing,omitempty"`
+}
+
+// NeedsCheckpointing reports whether nodes on the CPU must recompute their activations to fit into a machine's memory.
+func (m NodeMemory) NeedsCheckpointing(nodes int, hostBytes int64) bool {
+	return hostBytes > 0 && m.CPUWithoutCheckpointing > hostBytes/int64(max(1, nodes))
 }

@@ -148,10 +148,14 @@ func (c Cluster) submit(ctx context.Context, t *training) error {
 	}
 
 	// Stating the job's memory requirement keeps it queued until a large enough machine is free. A temporary cluster
-	// never gets further machines, so the job could wait forever, and no requirement is stated.
+	// never gets further machines, so the job could wait forever, and carries only what its nodes need to know.
 	info.Scheduling = c.Scheduling
-	if !c.isTemporary() {
-		info.Scheduling.Memory = memory.NewPlan(t.spec, t.plan.Base).LowerBound()
+	needs := memory.Of(t.plan)
+	needs.Nodes = t.spec.MinNodes
+	if c.isTemporary() {
+		info.Scheduling.Memory = needs.ForNodes()
+	} else {
+		info.Scheduling.Memory = needs.LowerBound()
 	}
 
 	// Assume from here on that the cluster has the job. Even if submit fails, the job may have been accepted, with only

@@ -89,7 +89,7 @@ func (f *fleet) startNode(name string) (*process, error) {
 		Name:          name,
 		Coordinators:  f.natsURLs,
 		Cache:         f.t.run.Path("cache"),
-		Recompute:     f.setup.recompute,
+		LocalNodes:    len(nodeNames(f.t.spec.Nodes, f.local.Drills)),
 		AllowPrograms: f.t.spec.RunsPrograms(), // The job's grader scripts run on the user's own machine.
 		Drills:        f.local.Drills,
 	}

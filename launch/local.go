@@ -77,6 +77,7 @@ func (l Local) trainOn(ctx context.Context, t *training, f *fleet) error {
 		return err
 	}
 	info.Drills = l.Drills
+	info.Scheduling.Memory = f.setup.memory
 
 	withQuorum, stop := f.withQuorum(ctx)
 	err = submit(withQuorum, c, info)
@@ -106,8 +107,8 @@ func (l Local) trainOn(ctx context.Context, t *training, f *fleet) error {
 
 // nodeSetup says how the nodes on this machine compute.
 type nodeSetup struct {
-	backend   backend.Choice
-	recompute bool // whether they need gradient checkpointing to fit, although the recipe does not set it
+	backend backend.Choice
+	memory  job.NodeMemory
 }
 
 // check rejects an invalid job before anything is written or started. It records the chosen backend in the run,
@@ -155,7 +156,7 @@ func (l Local) PredictMemory(ctx context.Context, env run.Env, p *plan.Plan) (me
 // predict chooses one backend for all nodes, predicts their memory, and returns their setup. If the
 // error is a *memory.TooLargeError, the prediction and the setup are still valid, so that Force can start the job anyway.
 func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ memory.Prediction, setup nodeSetup, err error) {
-	j := memory.NewPlan(p.Spec, p.Base)
+	j := memory.Of(p)
 	j.Coordinators = l.coordinators()
 	j.Drills = l.Drills
 	j.Threads = cmp.Or(p.Spec.CPUThreads, backend.ShareOfCores(p.Spec.Nodes))
@@ -178,7 +179,6 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ memory
 		}
 	}
 
-	j.KeepsActivations = p.Recipe.Has("gradient_checkpointing") && !p.Spec.GradientCheckpointing
 	fitted, fitErr := j.Fit(hostmemory.Total())
 	fitErr = j.AdviseLength(fitErr, p, func(shorter memory.Plan) error {
 		_, err := shorter.Fit(hostmemory.Total())
@@ -197,8 +197,8 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ memory
 		choice.Memory = poolFor(prediction, choice.Memory)
 	}
 
-	setup = nodeSetup{backend: choice, recompute: fitted.GradientCheckpointing && !p.Spec.GradientCheckpointing}
-	if setup.recompute {
+	setup = nodeSetup{backend: choice, memory: j.ForNodes()}
+	if fitted.GradientCheckpointing && !p.Spec.GradientCheckpointing {
 		env.Note("this machine has too little memory to keep all activations for the backward pass: " +
 			"nodes recompute them, which is slower and gives the same result")
 	}

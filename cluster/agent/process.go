@@ -98,6 +98,7 @@ func (a *agent) nodeArgs(s NodeStart, c backend.Choice) (_ []string, err error) 
 		ViaHub:        a.cfg.ViaHub,
 		Identity:      a.identity,
 		Cache:         filepath.Join(a.cfg.Dir, "cache"),
+		LocalNodes:    len(a.cfg.Devices),
 		AllowPrograms: a.cfg.AllowPrograms,
 	}
 	if c.Kind == backend.CPU && len(a.cfg.Devices) > 1 {

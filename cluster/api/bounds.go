@@ -47,11 +47,12 @@ var bounds = map[string]bound{
 	"Drill.During": name,
 	"Drill.Step":   count,
 
-	"Scheduling.Priority":  priority,
-	"Scheduling.TimeLimit": timeLimit,
-	"NodeMemory.CPU":       count,
-	"NodeMemory.Host":      count,
-	"NodeMemory.Device":    count,
+	"Scheduling.Priority":                priority,
+	"Scheduling.TimeLimit":               timeLimit,
+	"NodeMemory.CPU":                     count,
+	"NodeMemory.Host":                    count,
+	"NodeMemory.CPUWithoutCheckpointing": count,
+	"NodeMemory.Device":                  count,
 
 	"UpdateRequest.Job": name,
 	"Update.Priority":   priority,

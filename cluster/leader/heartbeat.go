@@ -317,6 +317,7 @@ func newJobInfo(j *ledger.Job) *wire.JobInfo {
 		Store:      i.Store,
 		Model:      i.Model,
 		BaseHash:   i.BaseHash,
+		Memory:     j.Scheduling.Memory,
 	}
 
 	if j.Incarnation > 0 {

@@ -10,6 +10,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"strconv"
 	"strings"
 
 	"carillon/backend"
@@ -55,7 +56,7 @@ func (cfg Config) Args(choice backend.Choice, certs pki.Files) []string {
 
 	set("cache", cfg.Cache)
 	set("weights", cfg.Weights)
-	enable("recompute", cfg.Recompute)
+	set("local-nodes", strconv.Itoa(cfg.LocalNodes))
 	enable(AllowProgramsFlag, cfg.AllowPrograms)
 
 	for _, d := range cfg.Drills {
@@ -89,8 +90,7 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	flags.StringVar(&cfg.Cache, "cache", "", "directory for datasets and models downloaded from the store")
 	flags.StringVar(&cfg.Weights, "weights", "",
 		"directory for base weights that all nodes of this machine share, on the CPU (default: each has its own copy)")
-	flags.BoolVar(&cfg.Recompute, "recompute", false,
-		"on the CPU: recompute activations in the backward pass; uses less memory and gives identical results")
+	flags.IntVar(&cfg.LocalNodes, "local-nodes", 1, "number of nodes that share this machine's memory")
 	flags.BoolVar(&cfg.AllowPrograms, AllowProgramsFlag, false, "run the scripts that a job names as graders")
 
 	flags.StringVar(&cfg.Backend.Name, "backend", backend.Auto,

@@ -18,6 +18,7 @@ import (
 	"carillon/checkpoint/upload"
 	"carillon/cluster/wire"
 	"carillon/internal/errcode"
+	"carillon/internal/hostmemory"
 	"carillon/internal/safetensors"
 	"carillon/internal/watchdog"
 	"carillon/job"
@@ -93,6 +94,11 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 			return errcode.Wrap(errcode.DeviceSetup, err)
 		}
 		return err
+	}
+
+	if be.Kind() == backend.CPU && info.Memory.NeedsCheckpointing(c.LocalNodes, hostmemory.Total()) {
+		c.log.Warn("this machine has too little memory to keep all activations; turning on gradient checkpointing")
+		settings.GradientCheckpointing = true
 	}
 
 	setState("loading")
@@ -175,9 +181,6 @@ func fingerprintOf(set *devices.Set, spec job.Spec, jobFingerprint string) ([32]
 func (c compiler) load(be *backend.Backend, settings model.Settings, leftOut []int) (*model.Model, []*model.Session, error) {
 	options := settings.Options()
 	options.ShareDir = c.Weights
-	if c.Recompute && be.Kind() == backend.CPU {
-		settings.GradientCheckpointing = true
-	}
 
 	var used []*backend.Backend
 	for _, device := range be.Devices() {

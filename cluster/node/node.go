@@ -53,7 +53,7 @@ type Config struct {
 	Leave         <-chan string // receives the reason once, if the node should leave; may be nil
 	Backend       backend.Options
 	Cache         string // directory for data and models from the store
-	Recompute     bool   // on the CPU: recompute activations in the backward pass (gradient_checkpointing)
+	LocalNodes    int    // the number of nodes that share this machine's memory; 0 means 1
 	Weights       string // directory for base weights that this machine's nodes share; "" disables sharing
 	AllowPrograms bool   // whether a job may run its own scripts as graders
 	Drills        []job.Drill

@@ -10,11 +10,16 @@ import (
 	"carillon/backend/backendtest"
 	"carillon/cluster/wire"
 	"carillon/engine"
+	"carillon/job"
 	"carillon/job/recipe"
 )
 
 // compileOn compiles a tiny job for a backend, without some of its devices.
 func compileOn(t *testing.T, name, method string, leftOut ...int) *Model {
+	return compileJob(t, name, method, wire.JobInfo{LeftOut: leftOut})
+}
+
+func compileJob(t *testing.T, name, method string, info wire.JobInfo) *Model {
 	backendtest.CPU(t)
 	parsed, err := recipe.Parse("r.yaml", []byte("base_model: ../../demo/base\ndatasets: [{path: d.jsonl}]\ntask_type: causal_lm\n"+
 		"sequence_len: 8\nlanes: 2\nmicro_batch_size: 1\nmethod: "+method))
@@ -24,7 +29,7 @@ func compileOn(t *testing.T, name, method string, leftOut ...int) *Model {
 
 	spec := parsed.Spec()
 	c := compiler{Config{Backend: backend.Options{Name: name, Offline: true}}, slog.New(slog.DiscardHandler)}
-	m, err := c.compileDir(t.Context(), spec, spec.BaseModel, wire.JobInfo{LeftOut: leftOut}, func(string) {})
+	m, err := c.compileDir(t.Context(), spec, spec.BaseModel, info, func(string) {})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,5 +72,21 @@ func TestTestBatchFindsTheWrongDevice(t *testing.T) {
 
 	if working, failed := compileOn(t, "fakegpu:3", "lora", 1).Devices(); !slices.Equal(working, []int{0, 2}) || failed != 1 {
 		t.Errorf("with one left out, the devices %v work, and %d have failed", working, failed)
+	}
+}
+
+func TestANodeThatIsShortOfMemoryRecomputesTheSameBits(t *testing.T) {
+	recomputes := func(m *Model) bool { return m.Loaded.(*sessions).settings.GradientCheckpointing }
+	needing := func(bytes int64) wire.JobInfo {
+		return wire.JobInfo{Memory: job.NodeMemory{CPUWithoutCheckpointing: bytes}}
+	}
+
+	roomy := compileJob(t, "cpu", "full", needing(1))
+	short := compileJob(t, "cpu", "full", needing(1<<50))
+	if recomputes(roomy) || !recomputes(short) {
+		t.Errorf("gradient checkpointing is %t with enough memory, and %t without", recomputes(roomy), recomputes(short))
+	}
+	if short.Fingerprint != roomy.Fingerprint {
+		t.Errorf("the fingerprints are %s and %s", short.Fingerprint, roomy.Fingerprint)
 	}
 }

@@ -26,8 +26,9 @@ type JobInfo struct {
 	Generation uint64          `json:"generation,omitempty"`
 
 	// These fields are set in replies to a node.
-	Fingerprint string `json:"fingerprint,omitempty"` // the fingerprint of the job's backend, once it is known
-	LeftOut     []int  `json:"left_out,omitempty"`    // the node's faulty devices, which it must not use
+	Fingerprint string         `json:"fingerprint,omitempty"` // the fingerprint of the job's backend, once it is known
+	LeftOut     []int          `json:"left_out,omitempty"`    // the node's faulty devices, which it must not use
+	Memory      job.NodeMemory `json:"memory,omitzero"`       // from Scheduling
 
 	// These fields are for the coordinators, which do not pass them on to the nodes.
 	Params     json.RawMessage `json:"params,omitempty"` // []checkpoint.Param: the trainable parameters, in the state's order

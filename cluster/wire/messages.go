@@ -13,7 +13,7 @@ import (
 
 // Version is the version of all messages between nodes and coordinators, and of frames.
 // Processes with different versions refuse each other.
-const Version = 9
+const Version = 10
 
 // FullState is a special value of StoredChunk.Index. Such an entry does not report a chunk. It tells the leader that
 // the sender holds the whole training state, of Size bytes, and can upload any chunk of it on request.

@@ -51,7 +51,7 @@ func modelKeys() []key {
 		},
 		{
 			name:         "gradient_checkpointing",
-			doc:          "false; a local job on the CPU turns it on if it would not fit otherwise",
+			doc:          "false; a node on the CPU turns it on if it would not fit otherwise",
 			unsaved:      true, // saving "false" would stop a rerun from turning it on when memory is short
 			remote:       anyValue,
 			trainingOnly: true,

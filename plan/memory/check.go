@@ -92,24 +92,38 @@ func (j Plan) Fit(hostBytes int64) (Plan, error) {
 		j.Threads = 1
 	}
 
-	tooLarge := j.Check(hostBytes)
-	mayRecompute := j.Kind == backend.CPU && !j.GradientCheckpointing && !j.KeepsActivations
-	if tooLarge == nil || !mayRecompute {
-		return j, tooLarge
+	if j.Kind != backend.CPU || !j.ForNodes().NeedsCheckpointing(j.Processes(), hostBytes) {
+		return j, j.Check(hostBytes)
 	}
 
-	recomputing := j
-	recomputing.GradientCheckpointing = true
-	base, err := model.Inspect(recomputing.Settings)
+	recomputing, err := j.withCheckpointing()
 	if err != nil {
 		return j, err
 	}
-
-	recomputing.Base = base
 	if err := recomputing.Check(hostBytes); err != nil {
 		return j, err
 	}
 	return recomputing, nil
+}
+
+func (j Plan) withCheckpointing() (_ Plan, err error) {
+	j.GradientCheckpointing = true
+	j.Base.Memory, err = model.MemoryOn(j.Kind, j.Settings)
+	return j, err
+}
+
+// ForNodes returns the prediction that a job carries to its nodes, by which each decides on gradient checkpointing.
+func (j Plan) ForNodes() job.NodeMemory {
+	if j.GradientCheckpointing || j.KeepsActivations {
+		return job.NodeMemory{}
+	}
+
+	j.Kind = backend.CPU
+	j.Threads = 1
+	all, _ := j.Predict().Host()
+
+	nodes := int64(j.Processes())
+	return job.NodeMemory{CPUWithoutCheckpointing: (all + nodes - 1) / nodes}
 }
 
 // exceeds returns an error if the processes need more than hostBytes of memory. It returns nil if hostBytes is 0 (unknown).
@@ -131,14 +145,20 @@ func (p Prediction) exceeds(hostBytes int64) *TooLargeError {
 	}
 }
 
-// LowerBound returns the memory that a cluster's machine must have to be given this job. It assumes min_nodes
+// LowerBound adds to ForNodes the memory that a cluster's machine must have to be given this job. It assumes min_nodes
 // nodes, each computing one lane at a time. A prediction can be too high, so it asks for only two
 // thirds of the prediction, to avoid ruling out a machine that would fit.
-func (j Plan) LowerBound() (m job.NodeMemory) {
+func (j Plan) LowerBound() job.NodeMemory {
+	m := j.ForNodes()
 	nodes := max(1, j.MinNodes)
 
 	onCPU := j
 	onCPU.Kind = backend.CPU
+	if m.CPUWithoutCheckpointing > 0 {
+		if recomputing, err := onCPU.withCheckpointing(); err == nil {
+			onCPU = recomputing
+		}
+	}
 	items := onCPU.nodeMemory(nodes)
 	m.CPU = (items.Host() + items.Device()) * 2 / 3
 

@@ -15,6 +15,7 @@ import (
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/devicequant"
+	"carillon/plan"
 	"carillon/train"
 )
 
@@ -326,6 +327,13 @@ func NewPlan(spec job.Spec, base model.Facts) Plan {
 		MinNodes:  spec.MinNodes,
 		Base:      base,
 	}
+}
+
+// Of returns the memory plan of a planned job.
+func Of(p *plan.Plan) Plan {
+	j := NewPlan(p.Spec, p.Base)
+	j.KeepsActivations = p.Recipe.Has("gradient_checkpointing") && !p.Spec.GradientCheckpointing
+	return j
 }
 
 // Prediction is the predicted memory of a job on one machine. It also covers the loss of two nodes, after which

@@ -288,6 +288,13 @@ func TestActivationsAreComputedAgainIfTheJobFitsThen(t *testing.T) {
 	plan.Kind = backend.CPU
 	all, _ := plan.Predict().Host()
 
+	// A cluster gives the job to machines on which it fits only with gradient checkpointing, unless the recipe forbids that.
+	forbidden := plan
+	forbidden.KeepsActivations = true
+	if free, fixed := plan.LowerBound(), forbidden.LowerBound(); free.CPU >= fixed.CPU || fixed.NeedsCheckpointing(1, 1) {
+		t.Errorf("the job needs %+v, and %+v without gradient checkpointing", free, fixed)
+	}
+
 	for name, tt := range map[string]struct {
 		kind     string
 		have     int64
