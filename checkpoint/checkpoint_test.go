@@ -482,7 +482,7 @@ func TestInvalidManifests(t *testing.T) {
 		change func(*Manifest)
 		want   string
 	}{
-		{"version", func(m *Manifest) { m.Version = 2 }, "versions 2"},
+		{"version", func(m *Manifest) { m.Version = 1 }, "versions 1"},
 		{"no job", func(m *Manifest) { m.Job = "" }, "the job is missing"},
 		{"digest", func(m *Manifest) { m.Digest = "abc" }, `digest "abc"`},
 		{"size", func(m *Manifest) { m.Size = 1 << 62 }, "a state of 4611686018427387904 bytes cannot have 3 chunks"},
@@ -512,7 +512,7 @@ func TestInvalidManifests(t *testing.T) {
 
 func TestInvalidHeads(t *testing.T) {
 	for _, text := range []string{
-		"", "x", "{}", `{"version":2}`, `{"version":1,"manifest":"j1/0-1/x"}`, `{"version":1,"manifest":"../manifest-00.json"}`,
+		"", "x", "{}", `{"version":1}`, `{"version":2,"manifest":"j1/0-1/x"}`, `{"version":2,"manifest":"../manifest-00.json"}`,
 	} {
 		store := &objstore.Mem{}
 		if _, err := store.CompareAndSwap(t.Context(), HeadKey(id), "", []byte(text)); err != nil {
@@ -533,7 +533,7 @@ func FuzzParse(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(b)
-	f.Add([]byte(`{"version":1,"incarnation":1,"term":2,"generation":0,"step":10,"manifest":"` + key + `","nonce":"x"}`))
+	f.Add([]byte(`{"version":2,"incarnation":1,"term":2,"generation":0,"step":10,"manifest":"` + key + `","nonce":"x"}`))
 
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if h, err := parseHead(b); err == nil && h.Version != Version {

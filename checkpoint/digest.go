@@ -70,24 +70,24 @@ func InitialDigest(identity, base, data [32]byte, params []float32) [32]byte {
 }
 
 // sumPiece is the size in bytes of the pieces into which NextDigest splits an encoded gradient, to hash them in parallel.
-// They are small because Go cannot preempt SHA-256's assembly: a garbage collection would stall all goroutines
-// until the hash is done, including those that send heartbeats.
 const sumPiece = 1 << 20
 
 // NextDigest starts to compute the digest after a step, and returns a function that finishes it:
 //
-//	SHA-256(prevDigest || SHA-256 of each piece of canonical || stateHash)
+//	SHA-256(prevDigest || XXH3-128 of each piece of canonical || stateHash)
 //
 // canonical is the step's all-reduced gradient from allreduce.Pack. It is hashed in the background, so it must not
 // change until the returned function has returned.
 func NextDigest(prevDigest [32]byte, canonical []byte) func(stateHash [32]byte) [32]byte {
-	pieces := make([]byte, (len(canonical)+sumPiece-1)/sumPiece*sha256.Size)
+	const hashSize = 16
+
+	pieces := make([]byte, (len(canonical)+sumPiece-1)/sumPiece*hashSize)
 	hashed := make(chan struct{})
 	go func() {
 		defer close(hashed)
 		parallel.Chunks(len(canonical), sumPiece, func(from, to int) {
-			hash := sha256.Sum256(canonical[from:to])
-			copy(pieces[from/sumPiece*sha256.Size:], hash[:])
+			hash := xxh3.Hash128(canonical[from:to]).Bytes()
+			copy(pieces[from/sumPiece*hashSize:], hash[:])
 		})
 	}()
 

@@ -22,7 +22,7 @@ func TestHashesAreThoseOfTheFormatOnAnyCores(t *testing.T) {
 
 		var pieces []byte
 		for piece := range slices.Chunk(whole, 1<<20) {
-			hash := sha256.Sum256(piece)
+			hash := xxh3.Hash128(piece).Bytes()
 			pieces = append(pieces, hash[:]...)
 		}
 		digest := sha256.Sum256(slices.Concat(before[:], pieces, state[:]))

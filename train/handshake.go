@@ -13,7 +13,7 @@ import (
 
 // Protocol is the version of the messages between trainers. Nodes with different versions
 // do not train together.
-const Protocol = 5
+const Protocol = 6
 
 // handshake is the message in which a node describes itself to the other members of a roster. A node sends it only
 // after its all-reduces on older rosters have ended, so none of them can advance Step afterwards. Until training
