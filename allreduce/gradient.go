@@ -33,41 +33,33 @@ func (g *Gradient) Reset(n, capacity int) {
 func (g *Gradient) Add(at int, x []float32) {
 	first := at / Block
 	inParallel(Blocks(at+len(x))-first, func(from, to int) {
-		begin := max(at, (first+from)*Block)
-		end := min(at+len(x), (first+to)*Block)
-		g.addToBlocks(first+from, first+to, begin, x[begin-at:end-at])
+		for b := first + from; b < first+to; b++ {
+			begin := max(at, b*Block)
+			end := min(at+len(x), (b+1)*Block)
+			g.exps[b] = g.addToBlock(b, begin-b*Block, x[begin-at:end-at])
+		}
 	})
 }
 
-// addToBlocks adds x to g[at : at+len(x)]. That range must touch exactly the blocks [from, to).
-func (g *Gradient) addToBlocks(from, to, at int, x []float32) {
-	allAbsent := presentBlocks(g.exps[from:to]) == 0
+// addToBlock adds x at an offset in block b, and returns the block's new exponent.
+func (g *Gradient) addToBlock(b, offset int, x []float32) byte {
+	values := block(g.values, b)
+	target := values[offset : offset+len(x)]
 
-	// Bisect the range until it is all absent, or a single present block.
-	if !allAbsent && to-from > 1 {
-		middle := (from + to) / 2
-		g.addToBlocks(from, middle, at, x[:middle*Block-at])
-		g.addToBlocks(middle, to, middle*Block, x[middle*Block-at:])
-		return
-	}
-
-	if allAbsent {
-		// All these blocks count as zero, but their memory may hold stale values. Copy x instead of adding it, and
-		// zero the rest of the first and the last block.
-		values := blocks(g.values, from, to)
-		offset := at - from*Block
-		clear(values[:offset])
-		n := copy(g.values[at:], x)
-		clear(values[offset+n:])
-	} else {
+	if g.exps[b] != absent {
 		for i, v := range x {
-			g.values[at+i] += v
+			target[i] += v
 		}
+		return maxExponent(values)
 	}
 
-	for b := from; b < to; b++ {
-		g.exps[b] = maxExponent(block(g.values, b))
-	}
+	// The block counts as zero, but its memory may hold stale values. Copy x instead of adding it, and zero the rest.
+	clear(values[:offset])
+	clear(values[offset+len(x):])
+
+	top, done := copyWithMaxVectors(target, x)
+	copy(target[done:], x[done:])
+	return max(byte(top>>23), maxExponent(x[done:]))
 }
 
 // Exponents returns the exponent of each block, as MaxExponents computes it. They are valid until g changes.

@@ -17,6 +17,9 @@ import (
 // useAVX2 reports whether this CPU has AVX2. Tests change it.
 var useAVX2 = cpu.X86.HasAVX2
 
+// useAVX512 reports whether this CPU has AVX-512. Only addNoisyVectors uses it, because that runs once for each lane.
+var useAVX512 = cpu.X86.HasAVX512F
+
 // constants are the values that the assembly keeps in registers.
 type constants struct {
 	first  uint32 // the low 32 bits of the first value's index
@@ -51,7 +54,12 @@ func addNoisyVectors(sum []int32, shift, lowest uint32, g []float32, noise rng.K
 	k := constantsAt(noise, first)
 	k.shift = shift
 	k.lowest = lowest
-	addNoisyAVX2(&sum[0], &g[0], n, &k)
+
+	if useAVX512 && n%64 == 0 {
+		addNoisyAVX512(&sum[0], &g[0], n, &k)
+	} else {
+		addNoisyAVX2(&sum[0], &g[0], n, &k)
+	}
 	return n
 }
 
@@ -77,6 +85,15 @@ func maxMagnitudeVectors(g []float32) (top uint32, n int) {
 		return 0, 0
 	}
 	return maxMagnitudeAVX2(&g[0], n), n
+}
+
+// copyWithMaxVectors is maxMagnitudeVectors for src, and also copies the prefix to dst, which must be as long as src.
+func copyWithMaxVectors(dst, src []float32) (top uint32, n int) {
+	n = len(src) &^ 15
+	if !useAVX2 || n == 0 {
+		return 0, 0
+	}
+	return copyWithMaxAVX2(&dst[0], &src[0], n), n
 }
 
 // extremesVectors returns the minimum and the maximum of a prefix of s, and the length of the prefix. The range from
@@ -131,10 +148,20 @@ func dequantizeAVX2(dst *float32, sum *int32, n int, f1, f2 float32) uint32
 //go:noescape
 func maxMagnitudeAVX2(values *float32, n int) uint32
 
+// copyWithMaxAVX2 requires n to be a positive multiple of 16.
+//
+//go:noescape
+func copyWithMaxAVX2(dst, src *float32, n int) uint32
+
 // addNoisyAVX2 requires n to be a positive multiple of 8.
 //
 //go:noescape
 func addNoisyAVX2(sum *int32, values *float32, n int, k *constants)
+
+// addNoisyAVX512 requires n to be a positive multiple of 64.
+//
+//go:noescape
+func addNoisyAVX512(sum *int32, values *float32, n int, k *constants)
 
 // shiftNoisyAVX2 requires n to be a positive multiple of 8, and k.shift to be 1 to 31.
 //

@@ -94,6 +94,77 @@ addEight:
 	VZEROUPPER
 	RET
 
+// The hash is a long chain of dependent instructions, so the AVX-512 loop interleaves four of them. FOUR applies a step to
+// each: with the register of its hash, a temporary register, and the offset of its values.
+#define FOUR(STEP) \
+	STEP(Z16, Z20, 0)   \
+	STEP(Z17, Z21, 64)  \
+	STEP(Z18, Z22, 128) \
+	STEP(Z19, Z23, 192)
+
+#define FIRST_KEY(H, T, AT)     VPXORD Z1, Z0, H; VPADDD Z10, Z0, Z0
+#define SECOND_KEY(H, T, AT)    VPADDD Z2, H, H; VPXORD Z3, H, H
+#define XORSHIFT16(H, T, AT)    VPSRLD $16, H, T; VPXORD T, H, H
+#define XORSHIFT15(H, T, AT)    VPSRLD $15, H, T; VPXORD T, H, H
+#define FIRST_FACTOR(H, T, AT)  VPMULLD Z4, H, H
+#define SECOND_FACTOR(H, T, AT) VPMULLD Z5, H, H
+
+#define SCRAMBLE_FOUR \
+	FOUR(XORSHIFT16)    \
+	FOUR(FIRST_FACTOR)  \
+	FOUR(XORSHIFT15)    \
+	FOUR(SECOND_FACTOR) \
+	FOUR(XORSHIFT16)
+
+// ROUND_AND_ADD computes what addEight does. The product with 2^-24 is exact, so fusing it with the addition changes no bit.
+#define ROUND_AND_ADD(H, T, AT) \
+	PREFETCHT1         (2048+AT)(SI) \
+	VMOVDQU32          AT(SI), T     \
+	VPANDD             Z8, T, Z14    \
+	VPCMPGTD           Z7, Z14, K1   \
+	VPADDD             Z6, T, T      \
+	VPSRLD             $8, H, H      \
+	VCVTDQ2PS          H, H          \
+	VFMADD231PS.Z      Z9, H, K1, T  \
+	VCVTPS2DQ.RD_SAE   T, T          \
+	VPADDD             AT(DI), T, T  \
+	VMOVDQU32          T, AT(DI)
+
+// func addNoisyAVX512(sum *int32, values *float32, n int, k *constants)
+TEXT ·addNoisyAVX512(SB), NOSPLIT, $0-32
+	MOVQ         sum+0(FP), DI
+	MOVQ         values+8(FP), SI
+	MOVQ         n+16(FP), CX
+	MOVQ         k+24(FP), AX
+	VPBROADCASTD numbers<>+16(SB), Z10
+	VPBROADCASTD constants_first(AX), Y0
+	VPADDD       iota<>+0(SB), Y0, Y0
+	VPADDD       Y10, Y0, Y11
+	VINSERTI64X4 $1, Y11, Z0, Z0 // the indices of sixteen values
+	VPADDD       Z10, Z10, Z10
+	VPBROADCASTD constants_k0(AX), Z1
+	VPBROADCASTD constants_high(AX), Z2
+	VPBROADCASTD constants_k1(AX), Z3
+	VPBROADCASTD numbers<>+0(SB), Z4
+	VPBROADCASTD numbers<>+4(SB), Z5
+	VPBROADCASTD constants_shift(AX), Z6
+	VPBROADCASTD constants_lowest(AX), Z7
+	VPBROADCASTD numbers<>+8(SB), Z8
+	VPBROADCASTD numbers<>+12(SB), Z9
+
+addSixtyFour:
+	FOUR(FIRST_KEY)
+	SCRAMBLE_FOUR
+	FOUR(SECOND_KEY)
+	SCRAMBLE_FOUR
+	FOUR(ROUND_AND_ADD)
+	ADDQ $256, SI
+	ADDQ $256, DI
+	SUBQ $64, CX
+	JNZ  addSixtyFour
+	VZEROUPPER
+	RET
+
 // func shiftNoisyAVX2(sum *int32, n int, k *constants)
 TEXT ·shiftNoisyAVX2(SB), NOSPLIT, $0-24
 	MOVQ         sum+0(FP), DI
@@ -147,6 +218,37 @@ magnitudes:
 	VZEROUPPER
 	RET
 
+// func copyWithMaxAVX2(dst, src *float32, n int) uint32
+TEXT ·copyWithMaxAVX2(SB), NOSPLIT, $0-28
+	MOVQ     dst+0(FP), DI
+	MOVQ     src+8(FP), SI
+	MOVQ     n+16(FP), CX
+	VPCMPEQD Y0, Y0, Y0
+	VPSRLD   $1, Y0, Y0 // all but the sign
+	VPXOR    Y1, Y1, Y1
+
+copySixteen:
+	PREFETCHT1 4096(SI) // The processor's own prefetching stops at the end of a page.
+	PREFETCHT1 4096(DI)
+	VMOVDQU    (SI), Y2
+	VMOVDQU    32(SI), Y3
+	VMOVDQU    Y2, (DI)
+	VMOVDQU    Y3, 32(DI)
+	VPAND      Y0, Y2, Y2
+	VPAND      Y0, Y3, Y3
+	VPMAXUD    Y2, Y1, Y1
+	VPMAXUD    Y3, Y1, Y1
+	ADDQ       $64, SI
+	ADDQ       $64, DI
+	SUBQ       $16, CX
+	JNZ        copySixteen
+
+	ACROSS(VPMAXUD, Y1, X1)
+	VMOVD X1, AX
+	MOVL  AX, ret+24(FP)
+	VZEROUPPER
+	RET
+
 // func extremesAVX2(values *int32, n int) (low, high int32)
 TEXT ·extremesAVX2(SB), NOSPLIT, $0-24
 	MOVQ  values+0(FP), SI
@@ -157,6 +259,7 @@ TEXT ·extremesAVX2(SB), NOSPLIT, $0-24
 	VPXOR Y4, Y4, Y4
 
 extremes:
+	PREFETCHT1 4096(SI)
 	VMOVDQU (SI), Y5
 	VMOVDQU 32(SI), Y6
 	VPMINSD Y5, Y1, Y1

@@ -17,12 +17,15 @@ func TestVectorsGiveThePlainBits(t *testing.T) {
 	if !useAVX2 {
 		t.Skip("this CPU has no AVX2")
 	}
-	defer func() { useAVX2 = true }()
+	hasAVX512 := useAVX512
+	defer func() { useAVX2, useAVX512 = true, hasAVX512 }()
 
 	rapid.Check(t, func(t *rapid.T) {
+		useAVX512 = hasAVX512 && rapid.Bool().Draw(t, "AVX-512")
+		shortest := rapid.SampledFrom([]int{1, Block}).Draw(t, "shortest")
 		noise := rng.Key{rapid.Uint32().Draw(t, "k0"), rapid.Uint32().Draw(t, "k1")}
 		first := rapid.Uint64Range(0, 1<<34).Draw(t, "block") * Block
-		words := rapid.SliceOfN(rapid.Uint32(), 1, Block).Draw(t, "words")
+		words := rapid.SliceOfN(rapid.Uint32(), shortest, Block).Draw(t, "words")
 		e := rapid.IntRange(1, 254).Draw(t, "E")
 		shift := rapid.IntRange(1, 24).Draw(t, "shift")
 

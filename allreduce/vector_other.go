@@ -15,6 +15,8 @@ func shiftNoisyVectors([]int32, int, rng.Key, uint64) int { return 0 }
 
 func maxMagnitudeVectors([]float32) (top uint32, n int) { return 0, 0 }
 
+func copyWithMaxVectors(_, _ []float32) (top uint32, n int) { return 0, 0 }
+
 func extremesVectors([]int32) (low, high int32, n int) { return 0, 0, 0 }
 
 func dequantizeVectors([]float32, []int32, float32, float32) (top uint32, n int) { return 0, 0 }

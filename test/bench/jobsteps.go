@@ -39,7 +39,10 @@ func (t training) env() []string {
 	if !t.avx2 {
 		return nil
 	}
-	return []string{maxISAEnv + "=avx2", "ATEN_CPU_CAPABILITY=avx2", "ONEDNN_MAX_CPU_ISA=AVX2", "MKL_ENABLE_INSTRUCTIONS=AVX2"}
+	return []string{
+		maxISAEnv + "=avx2", "GODEBUG=cpu.avx512f=off",
+		"ATEN_CPU_CAPABILITY=avx2", "ONEDNN_MAX_CPU_ISA=AVX2", "MKL_ENABLE_INSTRUCTIONS=AVX2",
+	}
 }
 
 // steps measures the steps of a job. It starts each side once, and lets the two take turns.

@@ -20,6 +20,10 @@ TEXT ·applyAVX(SB), NOSPLIT, $0-48
 	VBROADCASTSS constants_eps(AX), Y8
 
 eight:
+	PREFETCHT1 2048(DI) // The processor's own prefetching stops at the end of a page.
+	PREFETCHT1 2048(R8)
+	PREFETCHT1 2048(R9)
+
 	VMULPS  (SI), Y0, Y9   // x = g * clip
 	VMULPS  (R8), Y2, Y10
 	VMULPS  Y3, Y9, Y11
