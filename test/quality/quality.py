@@ -3,65 +3,32 @@ Exits with 1 if Carillon is more than 0.02 behind the best peer on a task that i
 constant prediction where Trainer's is.
 Finished runs are kept in OUT, so an interrupted pass continues; another binary or other settings run again."""
 import argparse
-import hashlib
-import json
 import pathlib
 import shutil
 import statistics
-import subprocess
 import sys
-import time
 
 import peer
+from runs import PEER_RESULTS, Carillon, Results, read_records, write_records
 from tasks import TASKS, calibration_error
 
-PEER_RESULTS = pathlib.Path(__file__).with_name("peer.jsonl")
 QUICK = {"sms": (1, 2, 3), "phrasebank": (1,), "banking77-8-shot": (1,), "stsb": (1,), "goemotions": (1,)}
 TOLERANCE = 0.02
-
-
-class Results:
-    """A JSON lines file with a row for each finished run."""
-
-    def __init__(self, path):
-        self.path = path
-
-    def find(self, **key):
-        rows = map(json.loads, self.path.read_text().splitlines()) if self.path.exists() else []
-        return next((row for row in rows if key.items() <= row.items()), None)
-
-    def get(self, run, **key):
-        """Returns the row with a key. If there is none, run() returns its other fields."""
-        if row := self.find(**key):
-            return row
-        start = time.monotonic()
-        row = {**key, **run(), "seconds": round(time.monotonic() - start)}
-        with self.path.open("a") as f:
-            print(json.dumps(row), file=f)
-        print(json.dumps(row), file=sys.stderr)
-        return row
 
 
 def run_carillon(args, name, sample, directory):
     task = TASKS[name]
     train, test = task.split(args.data, sample)
     shutil.rmtree(directory, ignore_errors=True)
-    directory.mkdir(parents=True)
     inputs = [key for key in train[0] if key != "label"]
     for file, records in ("train.jsonl", train), ("test.jsonl", [{key: r[key] for key in inputs} for r in test]):
-        (directory / file).write_text("".join(json.dumps(r) + "\n" for r in records))
-
-    def carillon(*command):
-        with (directory / "log").open("a") as log:
-            done = subprocess.run([args.carillon.resolve(), *command], cwd=directory, stdout=log, stderr=log)
-        if done.returncode:
-            sys.exit(f"carillon {command[0]} failed: see {directory / 'log'}")
+        write_records(directory / file, records)
 
     settings = [word for setting in args.set for word in ("--set", setting)]
-    carillon("train", "train.jsonl", "--base", task.base, "--type", task.kind, "--input", ",".join(inputs), "--output", "label",
-             "--out", "run", *settings)
-    carillon("predict", "run", "test.jsonl", "--out", "predictions.jsonl")
-    rows = [json.loads(line) for line in (directory / "predictions.jsonl").read_text().splitlines()]
+    args.carillon.run(directory, "train", "train.jsonl", "--base", task.base, "--type", task.kind, "--input", ",".join(inputs),
+                      "--output", "label", "--out", "run", *settings)
+    args.carillon.run(directory, "predict", "run", "test.jsonl", "--out", "predictions.jsonl")
+    rows = read_records(directory / "predictions.jsonl")
     predictions = [row["answer" if task.kind == "seq2seq" else "prediction"] for row in rows]
     result = {"score": task.score(test, predictions)}
     if task.kind == "classification":
@@ -70,7 +37,7 @@ def run_carillon(args, name, sample, directory):
 
 
 def carillon_result(args, name, sample):
-    key = {"task": name, "sample": sample, "binary": hashlib.sha256(args.carillon.read_bytes()).hexdigest()[:12], "set": args.set}
+    key = {"task": name, "sample": sample, "binary": args.carillon.hash, "set": args.set}
     directory = args.out / "-".join([name, str(sample), *args.set])
     return Results(args.out / "results.jsonl").get(lambda: run_carillon(args, name, sample, directory), **key)
 
@@ -163,7 +130,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("data", type=pathlib.Path, help="the directory with the datasets")
     parser.add_argument("out", type=pathlib.Path, help="the directory for runs and results")
-    parser.add_argument("--carillon", type=pathlib.Path, help="the binary; without it, only the peer runs")
+    parser.add_argument("--carillon", type=Carillon, help="the binary; without it, only the peer runs")
     parser.add_argument("--quick", action="store_true", help="run fewer tasks and samples")
     parser.add_argument("--tasks", nargs="+", choices=TASKS, help="run only these tasks")
     parser.add_argument("--samples", nargs="+", type=int, help="the seeds of the samples, instead of each task's own")

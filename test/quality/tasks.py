@@ -5,8 +5,11 @@ import itertools
 import random
 from typing import Callable
 
+from runs import read_records
+
 MINILM = "sentence-transformers/all-MiniLM-L6-v2"
 DISTILBERT = "distilbert/distilbert-base-uncased"
+SMOLLM2 = "HuggingFaceTB/SmolLM2-135M-Instruct"
 T5 = "google-t5/t5-small"
 
 
@@ -117,6 +120,11 @@ def table(path):
 
 def labeled(rows):
     return [{"text": text, "label": label} for text, label in rows]
+
+
+def short_preferences(data):
+    records = read_records(data / "objectives/polite-pairs-train.jsonl")
+    return [r for r in records if len(r["prompt"]) + max(len(r["chosen"]), len(r["rejected"])) <= 170]
 
 
 def sms(data):

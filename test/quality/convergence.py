@@ -1,0 +1,179 @@
+"""Compares default hyperparameters with alternatives, by the test loss of runs that share their data and their seed.
+Exits with 1 if a default is worse than its alternative by more than the spread of the seeds, or if compression costs more than 1 %
+of what training gains. Finished runs are kept in OUT, and an interrupted run resumes from its checkpoint."""
+import argparse
+import dataclasses
+import json
+import pathlib
+import random
+import statistics
+import sys
+from typing import Callable
+
+import tasks
+from runs import Carillon, Results, read_records, write_records
+
+CHAT_MODEL = dict(base_model=tasks.SMOLLM2, chat_template="chatml", method="lora")
+SMALL_DECODER = dict(base_model="../distilgpt2", num_epochs=1, val_set_size=0)
+
+
+def split(records, train, test):
+    random.Random(0).shuffle(records)
+    assert len(records) >= train + test, f"only {len(records)} records"
+    return records[test:test + train], records[:test]
+
+
+def sentences(data, count):
+    """Questions and comments of up to twelve words. They are short so that a CPU can train on enough of them."""
+    parts = (part or [] for name in ("banking77", "trec", "goemotions") for part in tasks.TASKS[name].read(data))
+    texts = sorted({r["text"].strip() for part in parts for r in part if len(r["text"].split()) <= 12})
+    return split([{"text": text} for text in texts], count, 800)
+
+
+def chats(data, count):
+    """The 260 shortest of LLaMA-Factory's sample of Alpaca."""
+    records = json.loads((data / "chats/alpaca_en_demo.json").read_text())
+    turns = {f"{r['instruction']}\n{r['input']}".strip(): r["output"] for r in records}
+    shortest = sorted(turns.items(), key=lambda turn: len("".join(turn)))[:260]
+    return split([{"messages": [dict(role="user", content=q), dict(role="assistant", content=a)]} for q, a in shortest], count, 60)
+
+
+def persona(_, count):
+    """The made-up chats of the demo."""
+    return split(read_records(pathlib.Path(__file__).parents[2] / "recipes/data/bell.jsonl"), count, 20)
+
+
+def phrasebank(data, count):
+    return split(tasks.TASKS["phrasebank"].read(data)[0], count, 500)
+
+
+def preferences(data, count):
+    return split(tasks.short_preferences(data), count, 40)
+
+
+@dataclasses.dataclass
+class Job:
+    read: Callable  # (DATA, records) -> (records to train on, records to test on)
+    records: int
+    keys: dict  # of the recipe
+    backend: str = "cpu"
+
+
+JOBS = {
+    "chats": Job(chats, 200, CHAT_MODEL),
+    "persona": Job(persona, 60, CHAT_MODEL),
+    "lora": Job(sentences, 4000, dict(SMALL_DECODER, method="lora")),
+    "full": Job(sentences, 16000, dict(SMALL_DECODER, method="full")),
+    "gpu-classifier": Job(phrasebank, 300, dict(base_model=tasks.MINILM, method="lora"), "fakegpu"),
+    "gpu-chats": Job(chats, 50, CHAT_MODEL, "fakegpu"),
+    "gpu-dpo": Job(preferences, 96, dict(CHAT_MODEL, task_type="dpo", val_set_size=0), "fakegpu"),
+}
+
+
+@dataclasses.dataclass
+class Comparison:
+    job: str
+    alternative: dict  # the keys that replace defaults
+    share_of_gain: float = 0  # if set, this limits the difference, instead of the seeds' spread, and one seed suffices
+
+
+COMPARISONS = {
+    "epochs-chats": Comparison("chats", dict(num_epochs=5)),
+    "epochs-persona": Comparison("persona", dict(num_epochs=3, learning_rate=1e-3)),
+    "batch-lora": Comparison("lora", dict(batch_size=8)),
+    "rate-lora": Comparison("lora", dict(learning_rate=7.5e-4)),
+    "batch-full": Comparison("full", dict(batch_size=32)),
+    "compression": Comparison("full", dict(compression="q32"), share_of_gain=0.01),
+    "bf16-classifier": Comparison("gpu-classifier", dict(bf16=False)),
+    "bf16-chats": Comparison("gpu-chats", dict(bf16=False)),
+    "bf16-dpo": Comparison("gpu-dpo", dict(bf16=False)),
+}
+
+
+def write_small_decoder(data, directory):
+    """Writes DistilGPT2 without the tokens that the sentences do not need, which saves a third of the time."""
+    from huggingface_hub import snapshot_download
+    from safetensors.numpy import load_file, save_file
+    from tokenizers import Tokenizer
+
+    source = pathlib.Path(snapshot_download("distilbert/distilgpt2", allow_patterns=["config.json", "tokenizer.json", "model.safetensors"]))
+    config, tokenizer = (json.loads((source / name).read_text()) for name in ("config.json", "tokenizer.json"))
+    bpe, (end,) = tokenizer["model"], tokenizer["added_tokens"]
+
+    texts = [r["text"] for part in sentences(data, JOBS["full"].records) for r in part]
+    needed = {token for encoded in Tokenizer.from_str(json.dumps(tokenizer)).encode_batch(texts) for token in encoded.tokens}
+    for left, right in map(str.split, reversed(bpe["merges"])):
+        if left + right in needed:
+            needed |= {left, right}
+    kept = sorted((i, token) for token, i in bpe["vocab"].items() if token in needed or len(token) == 1 or i == end["id"])
+
+    weights = load_file(source / "model.safetensors")
+    weights["transformer.wte.weight"] = weights["transformer.wte.weight"][[i for i, _ in kept]]
+    bpe["vocab"] = {token: i for i, (_, token) in enumerate(kept)}
+    bpe["merges"] = [merge for merge in bpe["merges"] if merge.replace(" ", "") in needed]
+    end["id"] = bpe["vocab"][end["content"]]
+    config.update(vocab_size=len(kept), bos_token_id=end["id"], eos_token_id=end["id"])
+
+    directory.mkdir(parents=True, exist_ok=True)
+    save_file(weights, directory / "model.safetensors")
+    (directory / "tokenizer.json").write_text(json.dumps(tokenizer))
+    (directory / "config.json").write_text(json.dumps(config))
+
+
+def result(args, name, keys, seed):
+    """Trains a job with some keys changed, and returns its directory and the test loss of its exported model."""
+    def train():
+        job = JOBS[name]
+        directory = args.out / "-".join([name, str(seed), *keys, args.carillon.hash])
+        for file, records in zip(("train.jsonl", "test.jsonl"), job.read(args.data, job.records)):
+            write_records(directory / file, records)
+        recipe = dict(job.keys | keys, seed=seed, watch="none", save_total_limit=1, datasets=[dict(path="train.jsonl")])
+        (directory / "recipe.yaml").write_text(json.dumps(recipe))
+
+        resume = ["--resume"] if (directory / "run").exists() else []
+        args.carillon.run(directory, "train", "recipe.yaml", "--out", "run", "--backend", job.backend, *resume)
+        return dict(directory=directory.name, loss=test_loss(args, directory, "run"))
+
+    return Results(args.out / "convergence.jsonl").get(train, job=name, keys=keys, seed=seed, binary=args.carillon.hash)
+
+
+def test_loss(args, directory, model):
+    return json.loads(args.carillon.run(directory, "eval", model, "test.jsonl", "--json"))["metrics"]["loss"]
+
+
+def compare(args, name):
+    """Prints a row of the table, and returns whether the default holds."""
+    c = COMPARISONS[name]
+    seeds = args.seeds[:1] if c.share_of_gain else args.seeds
+    pairs = [[result(args, c.job, keys, seed) for keys in ({}, c.alternative)] for seed in seeds]
+    default, alternative = ([run["loss"] for run in side] for side in zip(*pairs))
+
+    allowed = max(alternative) - min(alternative)
+    if c.share_of_gain:
+        untuned = test_loss(args, args.out / pairs[0][0]["directory"], JOBS[c.job].keys["base_model"])
+        allowed = c.share_of_gain * (untuned - alternative[0])
+
+    difference = statistics.mean(default) - statistics.mean(alternative)
+    cells = (", ".join(f"{loss:.4f}" for loss in side) for side in (default, alternative))
+    print(f"| {name} | {' | '.join(cells)} | {difference:+.4f} | {allowed:.4f} |", flush=True)
+    return difference <= allowed
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("data", type=pathlib.Path, help="the directory with the datasets")
+    parser.add_argument("out", type=pathlib.Path, help="the directory for runs and results")
+    parser.add_argument("--carillon", type=Carillon, required=True, help="the binary")
+    parser.add_argument("--rows", nargs="+", choices=COMPARISONS, default=list(COMPARISONS), help="run only these comparisons")
+    parser.add_argument("--seeds", nargs="+", type=int, default=[1, 2, 3])
+    args = parser.parse_args()
+
+    if not (args.out / "distilgpt2/config.json").exists():
+        write_small_decoder(args.data, args.out / "distilgpt2")
+
+    print("| test loss | default | alternative | difference | allowed |\n" + "|---" * 5 + "|")
+    return "\n".join([f"{name}: the default is worse" for name in args.rows if not compare(args, name)]) or None
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,139 @@
+"""Sets up the trainers of sentence-transformers and TRL with Carillon's random numbers: its order of examples, its initial values
+for LoRA, and its draws for sampling. Each function takes the recipe and the records that Carillon gets, and a directory."""
+import math
+import re
+
+import numpy as np
+import torch
+from datasets import Dataset
+from huggingface_hub import hf_hub_download
+from peft import LoraConfig
+from transformers import AutoModelForCausalLM, PreTrainedTokenizerFast
+
+# These constants and the next five functions restate job/rng and shard.Permute.
+FOR_EXAMPLES, FOR_INIT, FOR_COMPLETIONS = 1, 5, 23
+MASK = 0xFFFFFFFF
+
+
+def scramble(x):
+    x = (x ^ x >> 16) * 0x7FEB352D & MASK
+    x = (x ^ x >> 15) * 0x846CA68B & MASK
+    return x ^ x >> 16
+
+
+def key(seed, *where):
+    k = seed & MASK, seed >> 32
+    for x in where:
+        a = scramble(k[0] ^ x & MASK)
+        b = scramble((k[1] + a & MASK) ^ ((x >> 32) * 0x9E3779B9 & MASK))
+        k = a + b & MASK, b
+    return k
+
+
+def number(k, i):
+    return scramble((scramble(i & MASK ^ k[0]) + (i >> 32) * 0x9E3779B9 & MASK) ^ k[1])
+
+
+def uniform(k, i):
+    return (number(k, i) >> 8) / 2**24
+
+
+def order(seed, n):
+    k, half = key(seed, FOR_EXAMPLES, 0), ((n - 1).bit_length() + 1) // 2
+
+    def permute(i):
+        left, right = divmod(i, 1 << half)
+        for turn in range(4):
+            left, right = right, left ^ number(k, turn << 32 | right) % (1 << half)
+        i = left << half | right
+        return i if i < n else permute(i)
+
+    return [permute(i) for i in range(n)]
+
+
+def initialize(model, seed):
+    for name, p in model.named_parameters():
+        if "lora_A.default" in name:
+            fnv = 0xCBF29CE484222325
+            for byte in name.replace(".default", "").encode():
+                fnv = (fnv ^ byte) * 0x100000001B3 % 2**64
+            u = uniform(key(seed, FOR_INIT, fnv), np.arange(p.numel(), dtype=np.uint64))
+            p.data.copy_(torch.tensor((2 * u - 1) / p.shape[1] ** 0.5).view_as(p))
+
+
+def shuffled(records, recipe):
+    return Dataset.from_list([records[i] for i in order(recipe["seed"], len(records))])
+
+
+def chatml(records):
+    return [dict(r, prompt=f"<|im_start|>user\n{r['prompt']}<|im_end|>\n<|im_start|>assistant\n") for r in records]
+
+
+def arguments(recipe, rows_per_record=1):
+    return dict(max_steps=recipe["max_steps"], per_device_train_batch_size=recipe["batch_size"] * rows_per_record,
+                learning_rate=recipe["learning_rate"], lr_scheduler_type=recipe["lr_scheduler"],
+                warmup_steps=math.ceil(recipe["warmup_ratio"] * recipe["max_steps"]), use_cpu=True, bf16=False,
+                gradient_checkpointing=False, logging_steps=1, report_to="none", save_strategy="no", disable_tqdm=True)
+
+
+def decoder(recipe):
+    # AutoTokenizer of transformers 5 does not follow this model's tokenizer.json at digits.
+    tokenizer = PreTrainedTokenizerFast(tokenizer_file=hf_hub_download(recipe["base_model"], "tokenizer.json"), eos_token="<|im_end|>",
+                                        pad_token="<|im_end|>", padding_side="left", model_input_names=["input_ids", "attention_mask"])
+    return dict(model=AutoModelForCausalLM.from_pretrained(recipe["base_model"], dtype=torch.float32), processing_class=tokenizer,
+                peft_config=LoraConfig(**recipe["lora"], target_modules="all-linear"))
+
+
+def embedding(recipe, records, directory):
+    import sentence_transformers as st
+    from sentence_transformers.sentence_transformer.losses import MultipleNegativesRankingLoss
+
+    no_dropout = dict(hidden_dropout_prob=0.0, attention_probs_dropout_prob=0.0)
+    model = st.SentenceTransformer(recipe["base_model"], device="cpu", config_kwargs=no_dropout)
+    model.max_seq_length = recipe["sequence_len"]
+
+    args = st.SentenceTransformerTrainingArguments(directory, **arguments(recipe))
+    dataset = shuffled(records, recipe).select_columns(["anchor", "positive"])
+    trainer = st.SentenceTransformerTrainer(model, args, train_dataset=dataset, loss=MultipleNegativesRankingLoss(model))
+    trainer.get_batch_sampler = lambda *_, **__: torch.utils.data.BatchSampler(range(len(records)), recipe["batch_size"], False)
+    return trainer
+
+
+def dpo(recipe, records, directory):
+    from trl import DPOConfig, DPOTrainer
+
+    args = DPOConfig(directory, beta=0.1, **arguments(recipe))
+    trainer = DPOTrainer(args=args, train_dataset=shuffled(chatml(records), recipe), **decoder(recipe))
+    trainer._get_train_sampler = lambda *_: torch.utils.data.SequentialSampler(records)
+    initialize(trainer.model, recipe["seed"])
+    return trainer
+
+
+def grpo(recipe, records, directory):
+    """Also replaces torch.multinomial, which only sampling uses."""
+    from trl import GRPOConfig, GRPOTrainer
+
+    def last_number(completions, answer, **_):
+        return [float(re.findall(r"\d+", text)[-1:] == [want]) for text, want in zip(completions, answer)]
+
+    def ended(completion_ids, **_):
+        return [float(trainer.processing_class.eos_token_id in ids) for ids in completion_ids]
+
+    prompts, generations = recipe["batch_size"], recipe["num_generations"]
+    args = GRPOConfig(directory, num_generations=generations, max_completion_length=recipe["max_completion_length"], beta=0.0,
+                      loss_type="dapo", reward_weights=[grader["weight"] for grader in recipe["graders"]], shuffle_dataset=False,
+                      **arguments(recipe, generations))
+    trainer = GRPOTrainer(reward_funcs=[last_number, ended], args=args, train_dataset=shuffled(chatml(records), recipe), **decoder(recipe))
+    tokens_drawn = [0] * args.max_steps
+
+    def draw(probabilities, num_samples):  # decoding.Draw, on the peer's own probabilities
+        step = trainer.state.global_step
+        keys = (key(recipe["seed"], FOR_COMPLETIONS, prompts * step + p, g) for p in range(prompts) for g in range(generations))
+        u = torch.tensor([[uniform(k, tokens_drawn[step])] for k in keys], dtype=torch.float64)
+        tokens_drawn[step] += 1
+        total = probabilities.double().cumsum(1)
+        return torch.searchsorted(total, u * total[:, -1:], right=True)
+
+    torch.multinomial = draw
+    initialize(trainer.model, recipe["seed"])
+    return trainer
