@@ -101,6 +101,8 @@ type Options struct {
 	// Preallocate reserves the usable memory of each GPU up front, as one pool. Otherwise the pool grows in regions that
 	// never merge, so an allocation can fail although much memory is free (jax-ml/jax#788).
 	Preallocate bool
+	// MaxPool limits Memory further, but only on a GPU of NVIDIA. 0 means no limit.
+	MaxPool int64
 
 	Source     xlaplugin.Source // where plugins come from; Options.Offline overrides Source.Offline
 	PluginDir  string           // the only directory to use for plugins; by default they are under CacheDir
@@ -139,6 +141,9 @@ type Choice struct {
 	Why      string // one line on why this backend was chosen and, after a fallback, how to get a better one
 	Threads  int    // the cores that XLA uses, if it computes on the host
 	Fallback bool   // whether Auto had to skip XLA, or a device that the machine has
+
+	// NominalMemory is the size of each device in bytes, whatever is free or allowed. It is 0 if unknown, as for the fake GPU.
+	NominalMemory int64
 
 	Exclusive bool     // only one process at a time can open the devices
 	Unused    []string // a reason for each of the machine's devices that is not in Devices

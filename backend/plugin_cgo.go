@@ -49,6 +49,7 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 	var noDriver error
 
 	if d.kind == CUDA {
+		o.Memory = lesserLimit(o.Memory, o.MaxPool)
 		selection, err := o.selectGPUs(&c, path)
 		switch {
 		case errors.Is(err, nvidia.ErrNoDriver):
@@ -95,6 +96,9 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 		model, memory := deviceClient.describe(pjrtClient.AddressableDevices()[index])
 		c.Device = cmp.Or(model, c.Device)
 		c.Memory = lesserLimit(memory, c.Memory)
+		if d.kind == TPU { // No other program shares a chip, so its limit is constant.
+			c.NominalMemory = memory
+		}
 	}
 	deviceClient.cache = o.programCache(
 		path, fileVersion(path), environment, c.Device, pjrtClient.PlatformVersion(), Driver(c.Kind), processor(),

@@ -36,9 +36,10 @@ type TestResult struct {
 	Worst  float64  `json:"worst"`            // the largest difference from the Go backend, relative to its tensor's largest value
 
 	// The remaining fields are copied from the Choice of the backend that the test has opened.
-	Exclusive bool     `json:"exclusive,omitempty"` // only one process at a time can open the devices
-	Unused    []string `json:"unused,omitempty"`    // a reason for each of the machine's devices that was not opened
-	Notes     []string `json:"notes,omitempty"`     // what the user should know about the devices
+	NominalMemory int64    `json:"nominal_memory,omitempty"` // the size of each device, in bytes
+	Exclusive     bool     `json:"exclusive,omitempty"`      // only one process at a time can open the devices
+	Unused        []string `json:"unused,omitempty"`         // a reason for each of the machine's devices that was not opened
+	Notes         []string `json:"notes,omitempty"`          // what the user should know about the devices
 }
 
 // Test checks a backend, given by its Choice.Name, in a separate process, because a device may crash or hang.
@@ -212,11 +213,12 @@ func probe(ctx context.Context, o Options, runReference probeFunc) (TestResult, 
 
 	c := be.choice
 	result := TestResult{
-		Device:    cmp.Or(c.Device, c.Kind),
-		Memory:    c.Memory,
-		Exclusive: c.Exclusive,
-		Unused:    c.Unused,
-		Notes:     c.Notes,
+		Device:        cmp.Or(c.Device, c.Kind),
+		Memory:        c.Memory,
+		NominalMemory: c.NominalMemory,
+		Exclusive:     c.Exclusive,
+		Unused:        c.Unused,
+		Notes:         c.Notes,
 	}
 
 	if o.FlashAttention {

@@ -26,6 +26,9 @@ type Manifest struct {
 	DataHash     string `json:"data_hash"`             // hash of the tokenized data
 	Fingerprint  string `json:"fingerprint,omitempty"` // fingerprint of the backend that began the job, in hex
 
+	// DeviceSettings are those of that backend, or nil if it is no GPU or TPU.
+	DeviceSettings *job.DeviceSettings `json:"device_settings,omitempty"`
+
 	// Mixed is true if a backend with a different fingerprint has taken part, so the state is not reproducible.
 	Mixed bool `json:"mixed,omitempty"`
 

@@ -96,7 +96,9 @@ func (c *Corpus) measureLengths(
 		}
 	}
 
-	if !recipe.NeedsLengths(r, spec) {
+	needsLengths := recipe.NeedsLengths(r, spec)
+	needsAnswers := recipe.NeedsAnswers(spec, facts.Tokens)
+	if !needsLengths && !needsAnswers {
 		return nil
 	}
 
@@ -107,6 +109,13 @@ func (c *Corpus) measureLengths(
 		if rows, report, err = c.tokenizeRows(ctx, settings, tok, 0, env); err != nil {
 			return err
 		}
+	}
+
+	if needsAnswers {
+		facts.Tokens.RepeatedAnswers = repeatedAnswers(rows)
+	}
+	if !needsLengths {
+		return nil
 	}
 
 	measureRows(rows, settings.TaskType, minSequenceLen(tok), &facts.Tokens)

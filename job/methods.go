@@ -21,6 +21,7 @@ type Method struct {
 	LearningRate float64
 	// MaxRate, if set, makes the default rate min(MaxRate, rate * 768 / hidden size), so that one value suits models
 	// of any size. The maximal update parametrization scales Adam's rate in this way (Yang et al., 2022, table 8).
+	// A large batch may then double that rate (recipe.DefaultRate).
 	MaxRate float64
 	// RateWithHead, if set, replaces LearningRate in tasks with a classification or regression head. It is lower,
 	// because a high rate can destroy the head.
@@ -35,6 +36,7 @@ type Method struct {
 	FullModel     bool // the result is a full model instead of an adapter, unless a linear model is fitted
 	Merges        bool // the adapter can be merged into the base model
 	InitFrom      bool // training can continue from an existing adapter
+	LearnsSlowly  bool // it trains so few parameters that it needs many steps, and hardly memorizes
 	ChangesOutput bool // the untrained adapter already changes the model's output
 
 	Section string // the recipe key of the method's settings, if it has any
@@ -101,6 +103,7 @@ var Methods = []Method{
 		Aliases:       []string{"PROMPT_TUNING", "prompt_tuning"},
 		Examples:      200,
 		LearningRate:  1e-2,
+		LearnsSlowly:  true,
 		InitFrom:      true,
 		ChangesOutput: true,
 		Section:       "prompt",
@@ -112,6 +115,7 @@ var Methods = []Method{
 		Aliases:       []string{"PREFIX_TUNING", "prefix_tuning"},
 		Examples:      200,
 		LearningRate:  1e-2,
+		LearnsSlowly:  true,
 		InitFrom:      true,
 		ChangesOutput: true,
 		OtherRate: &OtherRate{
@@ -127,6 +131,7 @@ var Methods = []Method{
 		Use:          "the smallest files",
 		Aliases:      []string{"IA3"},
 		LearningRate: 1e-3,
+		LearnsSlowly: true,
 		Merges:       true,
 		InitFrom:     true,
 		Section:      "ia3",
@@ -137,6 +142,7 @@ var Methods = []Method{
 		Use:          "a cheap strong baseline",
 		Aliases:      []string{"bias-only"},
 		LearningRate: 5e-4,
+		LearnsSlowly: true,
 		FullModel:    true,
 	},
 	{

@@ -54,6 +54,9 @@ type NodeMemory struct {
 	// CPUWithoutCheckpointing is the main memory that a node on the CPU needs without gradient checkpointing. A node with a
 	// smaller share of its machine turns that on, which changes no bit. It is 0 if the recipe decides.
 	CPUWithoutCheckpointing int64 `json:"cpu_without_checkpointing,omitempty"`
+
+	// GPUPool limits the memory that a node preallocates on each GPU, so that a small job leaves room for other programs.
+	GPUPool int64 `json:"gpu_pool,omitempty"`
 }
 
 // NeedsCheckpointing reports whether nodes on the CPU must recompute their activations to fit into a machine's memory.

@@ -35,7 +35,7 @@ type Model struct {
 
 	// BF16 multiplies matrices in bfloat16. Sums, norms, softmax and the trained parameters stay in float32. Only for GPUs
 	// and TPUs.
-	BF16 bool `json:"bf16"`
+	BF16 *bool `json:"bf16,omitempty"`
 	// FlashAttention computes a decoder's attention with [cuDNN's flash attention](backends.md#flash-attention). It requires
 	// bf16 and an NVIDIA GPU, and cannot be combined with sample_packing or method prefix. It has never run on a real GPU,
 	// so it is tested on your GPU before training starts.
@@ -46,7 +46,7 @@ type Model struct {
 	// LoadIn8Bit quantizes like LoadIn4Bit, but to 8 bits, which is far more accurate.
 	LoadIn8Bit bool `json:"load_in_8bit,omitempty"`
 	// GradientCheckpointing saves memory by recomputing each layer's activations in the backward pass.
-	GradientCheckpointing bool `json:"gradient_checkpointing"`
+	GradientCheckpointing *bool `json:"gradient_checkpointing,omitempty"`
 }
 
 // Data says which records become examples, and which of them are held out for validation.
@@ -383,7 +383,7 @@ type Placement struct {
 	// `carillon cluster nodes list` shows the descriptions.
 	DeviceKind string `json:"device_kind,omitempty"`
 	// Mixed allows nodes on different hardware, whose results differ in some bits, to train together, or to resume a job. If
-	// that happens, the result says that it is not reproducible. (For mixed precision, set BF16.)
+	// that happens, the result says that it is not reproducible. A job that starts with it does not get BF16 by default.
 	Mixed bool `json:"mixed"`
 	// CPUThreads is the number of CPU threads per node. It does not change the result.
 	CPUThreads int `json:"cpu_threads"`

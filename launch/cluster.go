@@ -19,6 +19,7 @@ import (
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/objstore/open"
+	"carillon/plan/estimate"
 	"carillon/plan/memory"
 	"carillon/run"
 	"carillon/train/roster"
@@ -135,6 +136,7 @@ func (c Cluster) submit(ctx context.Context, t *training) error {
 	}
 
 	t.env.Note(describeLanes(t.spec.Batching, t.spec.Placement))
+	c.warnIfSlow(ctx, t)
 	if err := t.beginWithStore(ctx); err != nil {
 		return err
 	}
@@ -150,7 +152,7 @@ func (c Cluster) submit(ctx context.Context, t *training) error {
 	// Stating the job's memory requirement keeps it queued until a large enough machine is free. A temporary cluster
 	// never gets further machines, so the job could wait forever, and carries only what its nodes need to know.
 	info.Scheduling = c.Scheduling
-	needs := memory.Of(t.plan)
+	needs := memory.NewPlan(t.plan.Spec, t.plan.Base)
 	needs.Nodes = t.spec.MinNodes
 	if c.isTemporary() {
 		info.Scheduling.Memory = needs.ForNodes()
@@ -162,6 +164,22 @@ func (c Cluster) submit(ctx context.Context, t *training) error {
 	// the reply lost.
 	t.inCluster = true
 	return submit(ctx, c.Client, info)
+}
+
+// warnIfSlow tells the user why a new job will be slow on the GPUs or TPUs that the cluster has now.
+func (c Cluster) warnIfSlow(ctx context.Context, t *training) {
+	if t.plan.Resume {
+		return // Its settings can no longer change.
+	}
+
+	machines, err := c.Client.Machines(ctx)
+	if err != nil {
+		t.env.Note("the job's speed is not estimated: " + err.Error())
+		return
+	}
+	for _, text := range estimate.ClusterWarnings(t.plan, machines) {
+		t.env.Note(text)
+	}
 }
 
 func submit(ctx context.Context, c *client.Client, info wire.JobInfo) error {

@@ -39,10 +39,3 @@ func noteBackend(env run.Env, c backend.Choice) {
 	}
 	env.Detail("backend: "+c.Why, "backend: "+c.Kind)
 }
-
-// poolFor returns the size of the GPU memory pool that a node preallocates: twice the predicted need plus a
-// margin, but at most the usable bytes. A small job thus leaves memory for other programs.
-func poolFor(p memory.Prediction, usable int64) int64 {
-	const margin = 2_000_000_000
-	return min(usable, 2*max(p.Node.Device(), p.Lost.Device())+margin)
-}

@@ -81,6 +81,8 @@ func (t *training) putInputs(ctx context.Context) (info wire.JobInfo, err error)
 		Identity: r.Identity,
 		DataHash: r.DataSHA256,
 		BaseHash: r.BaseSHA256,
+
+		DeviceSettings: t.deviceSettings,
 	}
 
 	t.holder = inputs.Holder{Store: t.store, Job: r.Job, Identity: r.Identity, Steps: info.Steps, Note: t.env.Note}

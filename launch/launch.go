@@ -85,7 +85,7 @@ var ErrStopped = errors.New("the job is not finished")
 // Train trains a plan. When ctx ends, the job is saved and stopped; a cause other than context.Canceled is shown as
 // the reason. The run is nil if the job was refused before it began.
 func Train(ctx context.Context, env run.Env, p *plan.Plan, o Options) (*run.Run, error) {
-	t, err := newTraining(env, p, o)
+	t, err := newTraining(ctx, env, p, o)
 	if err != nil {
 		return nil, err
 	}
@@ -128,6 +128,8 @@ type training struct {
 	attached    bool   // whether this process only waits for a job that an earlier process submitted
 	resumedStep uint64 // the step of the checkpoint from which the job continues
 
+	deviceSettings *job.DeviceSettings // those of that checkpoint, or else of the plan
+
 	evalFiles finish.Files
 	kept      *finish.Examples // nil until t.examples loads them
 
@@ -141,7 +143,7 @@ type training struct {
 	inCluster bool          // whether the job may still be queued or running in a cluster
 }
 
-func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
+func newTraining(ctx context.Context, env run.Env, p *plan.Plan, o Options) (*training, error) {
 	if p == nil || p.Spec.BaseModel == "" {
 		return nil, job.BadInput(errors.New("the plan is empty: create one from a recipe"))
 	}
@@ -161,7 +163,7 @@ func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
 	if err != nil {
 		return nil, err
 	}
-	baseHash, err := p.Base.Hash()
+	baseHash, err := hashBase(ctx, env, p)
 	if err != nil {
 		return nil, err
 	}
@@ -178,14 +180,36 @@ func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
 		Parameters: p.Base.Total,
 	}
 	return &training{
-		Options:   o,
-		env:       env,
-		plan:      p,
-		spec:      located.Spec,
-		run:       &run.Run{Dir: dir, Record: record},
-		baseHash:  baseHash,
-		startTime: time.Now(),
+		Options:        o,
+		env:            env,
+		plan:           p,
+		spec:           located.Spec,
+		run:            &run.Run{Dir: dir, Record: record},
+		baseHash:       baseHash,
+		deviceSettings: p.DeviceSettings,
+		startTime:      time.Now(),
 	}, nil
+}
+
+// hashBase returns the hash of the plan's base model. It tells the user if that takes long, and stops waiting when ctx ends.
+func hashBase(ctx context.Context, env run.Env, p *plan.Plan) ([32]byte, error) {
+	const patience = 10 * time.Second
+
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		_, _ = p.Base.Hash() // It keeps its result.
+	}()
+
+	notice := time.AfterFunc(patience, func() { env.Note("hashing the base model's weights") })
+	defer notice.Stop()
+
+	select {
+	case <-done:
+		return p.Base.Hash()
+	case <-ctx.Done():
+		return [32]byte{}, context.Cause(ctx)
+	}
 }
 
 // overrideSpec applies recipe changes that the runner decides, such as "store=s3://bucket", to t.spec.

@@ -156,7 +156,7 @@ func (l Local) PredictMemory(ctx context.Context, env run.Env, p *plan.Plan) (me
 // predict chooses one backend for all nodes, predicts their memory, and returns their setup. If the
 // error is a *memory.TooLargeError, the prediction and the setup are still valid, so that Force can start the job anyway.
 func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ memory.Prediction, setup nodeSetup, err error) {
-	j := memory.Of(p)
+	j := memory.NewPlan(p.Spec, p.Base)
 	j.Coordinators = l.coordinators()
 	j.Drills = l.Drills
 	j.Threads = cmp.Or(p.Spec.CPUThreads, backend.ShareOfCores(p.Spec.Nodes))
@@ -165,11 +165,13 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ memory
 	if err != nil {
 		return memory.Prediction{}, setup, err
 	}
-	j.Kind = choice.Kind
 	j.Devices = len(choice.Devices)
-	j.DeviceMemory = choice.Memory
-	if j, err = j.OnBackend(); err != nil {
+	if j, err = j.On(choice, p.DeviceSettings); err != nil {
 		return memory.Prediction{}, setup, err
+	}
+
+	if backend.IsDevice(choice.Kind) {
+		env.Note("settings for this device: " + j.DeviceSettings().String())
 	}
 
 	// A resumed job cannot change its settings.
@@ -193,12 +195,8 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ memory
 	prediction.Reading = p.ReadingBytes
 	env.Detail(prediction.String(), "")
 
-	if choice.Kind == backend.CUDA {
-		choice.Memory = poolFor(prediction, choice.Memory)
-	}
-
 	setup = nodeSetup{backend: choice, memory: j.ForNodes()}
-	if fitted.GradientCheckpointing && !p.Spec.GradientCheckpointing {
+	if fitted.DeviceDefaults != j.DeviceDefaults {
 		env.Note("this machine has too little memory to keep all activations for the backward pass: " +
 			"nodes recompute them, which is slower and gives the same result")
 	}

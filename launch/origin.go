@@ -26,7 +26,7 @@ func (t *training) recordOrigin() {
 	}
 }
 
-// recordCheckpoint copies the backend's fingerprint from the job's newest checkpoint into the run's record. It does
+// recordCheckpoint copies the backend's fingerprint and settings from the job's newest checkpoint into the run's record. It does
 // nothing if there is no readable checkpoint.
 func (t *training) recordCheckpoint(ctx context.Context) {
 	m, err := newestManifest(ctx, t.store, t.run.Job)
@@ -34,6 +34,7 @@ func (t *training) recordCheckpoint(ctx context.Context) {
 		return
 	}
 	t.run.Origin.Fingerprint = m.Fingerprint
+	t.run.Origin.DeviceSettings = m.DeviceSettings
 
 	// The digest of the final state is normally recorded by the export, which NoResult skips.
 	if t.NoResult && m.Step == t.run.Steps {

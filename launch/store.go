@@ -42,7 +42,13 @@ func Resume(ctx context.Context, env run.Env, r recipe.Recipe, runner Runner) (*
 	if err != nil {
 		return nil, err
 	}
-	return plan.Continue(ctx, env, r, saved)
+
+	p, err := plan.Continue(ctx, env, r, saved)
+	if err != nil {
+		return nil, err
+	}
+	p.DeviceSettings = m.DeviceSettings
+	return p, nil
 }
 
 // CheckResume returns the error that Train would return on this machine if the plan resumes the checkpoint of a
@@ -60,7 +66,7 @@ func CheckResume(ctx context.Context, env run.Env, p *plan.Plan) error {
 		return err
 	}
 
-	t, err := newTraining(env, p, Options{})
+	t, err := newTraining(ctx, env, p, Options{})
 	if err != nil {
 		return err
 	}
@@ -201,6 +207,8 @@ func (t *training) findStartingPoint(ctx context.Context) error {
 	if manifestErr != nil {
 		return manifestErr
 	}
+
+	t.deviceSettings = m.DeviceSettings
 	return t.startFromCheckpoint(ctx, m)
 }
 

@@ -99,7 +99,7 @@ func TestKLTermEqualsPyTorch(t *testing.T) {
 				override(t, &bucketSize, 1)
 				change = func(t *task) {
 					t.packed = true
-					t.recompute = true
+					t.recomputeFrom = job.AllLengths
 				}
 			}
 

@@ -38,7 +38,8 @@ func TestBF16IsNearTheReference(t *testing.T) {
 
 			want := openFixture(t, tt.model+"/"+tt.fixture)
 			in := openFixture(t, tt.model+"/base").batch()
-			s := startTask(t, openModel(t, be, tt.model), tt.method, task{name: tasks.CausalLM, bf16: true, recompute: tt.again})
+			inBF16 := task{name: tasks.CausalLM, bf16: true, recomputeFrom: allLengthsIf(tt.again)}
+			s := startTask(t, openModel(t, be, tt.model), tt.method, inBF16)
 			if err := s.Upload(want.initial(s)); err != nil {
 				t.Fatal(err)
 			}
@@ -100,7 +101,7 @@ func TestFrozenMatricesAreStoredAsBF16(t *testing.T) {
 
 func TestBF16IsForGPUs(t *testing.T) {
 	_, err := openModel(t, backendtest.Go(t), "gpt2").NewSession(Settings{
-		Model:  job.Model{BF16: true},
+		Model:  job.Model{BF16: new(true)},
 		Tuning: job.Tuning{Method: "full"},
 	})
 	if err == nil || !strings.Contains(err.Error(), "bf16 is true, and the backend is go") {

@@ -20,6 +20,7 @@ import (
 	"carillon/backend/backendtest"
 	"carillon/families"
 	"carillon/internal/testtool"
+	"carillon/job"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/methods"
@@ -139,7 +140,8 @@ func checkFamily(t *testing.T, be *backend.Backend, name string) {
 
 	// No state leaks between packed examples, and recomputed blocks lose no gradient of shared keys and values.
 	c.config.Context = in.Rows * in.Len // positions start again in each segment
-	checkGradient(t, startTask(t, c.Model, methods.Full{}, task{name: tasks.CausalLM, packed: true, recompute: true}), packRows(in), base)
+	recomputing := task{name: tasks.CausalLM, packed: true, recomputeFrom: job.AllLengths}
+	checkGradient(t, startTask(t, c.Model, methods.Full{}, recomputing), packRows(in), base)
 }
 
 func (c familyCase) checkGreedyTokens(t *testing.T, s *Session) {
@@ -213,7 +215,7 @@ func TestFamiliesInLowerPrecision(t *testing.T) {
 			gradient := func(bf16 bool) (all []float64) {
 				c := openFamily(t, backendtest.FakeGPUOnGo(t, 0), name, "config.json")
 				adapter := lora(name, "lora", on(methods.AllLinear))
-				adapter.spec.BF16 = bf16
+				adapter.spec.BF16 = new(bf16)
 				f := c.fixture(t, "lora")
 				s := adapter.start(t, c.Model, f)
 

@@ -139,11 +139,11 @@ func (m *Model) checkDevice(t task, o outline) error {
 	}
 
 	switch {
+	case t.flash && m.backendKind != backend.CUDA && m.backendKind != backend.FakeGPU:
+		return fmt.Errorf("flash_attention is true, and the backend is %s; use %s, or set it to false", m.backendKind, backend.CUDA)
 	case t.bf16 && !backend.IsDevice(m.backendKind):
 		return fmt.Errorf("bf16 is true, and the backend is %s; use %s or %s: bf16 is slower elsewhere",
 			m.backendKind, backend.CUDA, backend.TPU)
-	case t.flash && m.backendKind == backend.TPU:
-		return fmt.Errorf("flash_attention is true, and the backend is %s; use %s, or set it to false", m.backendKind, backend.CUDA)
 	}
 	return nil
 }

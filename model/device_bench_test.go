@@ -117,7 +117,7 @@ func newStepSession(b *testing.B, be *backend.Backend) *Session {
 	}
 
 	s, err := m.NewSession(Settings{
-		Model:  job.Model{BF16: *stepBF16, GradientCheckpointing: *stepAgain},
+		Model:  job.Model{BF16: stepBF16, GradientCheckpointing: stepAgain},
 		Tuning: job.Tuning{Method: *stepMethod, LoRA: &job.LoRA{R: 8, LoraAlpha: 16, TargetModules: targets}},
 	})
 	if err != nil {

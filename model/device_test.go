@@ -116,7 +116,7 @@ func TestADeviceSumsItsLanesAsTheHostWould(t *testing.T) {
 	for name, spec := range map[string]Settings{
 		"float32": {Tuning: job.Tuning{Method: "full"}},
 		"bf16 with a loss term": {
-			Model:     job.Model{BF16: true},
+			Model:     job.Model{BF16: new(true)},
 			Objective: job.Objective{KLWeight: 1, KLTexts: 1},
 			Tuning:    job.Tuning{Method: "full"},
 		},
@@ -250,7 +250,7 @@ func TestFlashAttentionIsRefusedWhereItCannotApply(t *testing.T) {
 			Tuning: job.Tuning{Method: "full"},
 		}},
 	} {
-		tt.spec.BF16 = true
+		tt.spec.BF16 = new(true)
 		tt.spec.FlashAttention = true
 		if _, err := tt.model.NewSession(tt.spec); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v, want %q", err, want)
@@ -272,7 +272,7 @@ func TestTheLeastMemoryIsEnough(t *testing.T) {
 	testtool.Long(t)
 	for config, spec := range map[string]Settings{
 		encoder: {Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"no", "yes"}}},
-		strings.Replace(deepLlama, "257", "8000", 1): {Model: job.Model{BF16: true, LoadIn4Bit: true}},
+		strings.Replace(deepLlama, "257", "8000", 1): {Model: job.Model{BF16: new(true), LoadIn4Bit: true}},
 	} {
 		spec.Method = "lora"
 		spec.LoRA = &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{methods.AllLinear}}
@@ -342,7 +342,7 @@ func TestGenerationUpdatesTheKVCacheInPlace(t *testing.T) {
 
 func TestDevicesShareTheHostsWork(t *testing.T) {
 	spec := Settings{
-		Model:  job.Model{BF16: true},
+		Model:  job.Model{BF16: new(true)},
 		Tuning: job.Tuning{Method: "lora", LoRA: &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{methods.AllLinear}}},
 	}
 

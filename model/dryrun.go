@@ -125,10 +125,8 @@ func LaneCosts(kind string, settings Settings) (map[int]cost.Lane, error) {
 	lanes := map[int]cost.Lane{}
 	_, err := inspectWith(settings, kind, func(s *Session) error {
 		return try(func() error {
-			key := s.longestBatch(settings)
 			for _, length := range settings.Passes().Lengths {
-				key.len = length
-				lanes[length] = s.laneCost(key)
+				lanes[length] = s.laneCost(s.batchKey(settings, length))
 			}
 			return nil
 		})

@@ -104,7 +104,7 @@ func TestMemoryIsLinearInTheLengthOfLongRows(t *testing.T) {
 		settings.BaseModel = t.TempDir()
 		settings.ReinitWeights = true
 		settings.MicroBatchSize = 1
-		settings.GradientCheckpointing = true
+		settings.GradientCheckpointing = new(true)
 
 		config := `{"model_type": "` + modelType + `", "vocab_size": 256, "hidden_size": 64, "intermediate_size": 64,
 			"num_hidden_layers": 1, "num_attention_heads": 8, "max_position_embeddings": 32768}`

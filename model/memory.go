@@ -22,6 +22,7 @@ type Memory struct {
 	Kept        int64          // the part of Activations that stays until the backward pass
 	Buckets     engine.Buckets // the gradient buckets, which are computed one after the other
 	Bucket      int64          // size of the largest bucket
+	LaneBucket  int64          // what a lane's gradient of that bucket takes on the device; 0 if the host quantizes it
 	Tied        int64          // gradients of tied parameters, which a lane keeps from one bucket to another
 	Quantizes   bool           // whether the device quantizes the gradients, instead of the host
 	Least       int64          // the minimum if all else is offloaded: the largest program with its inputs and weights
@@ -32,7 +33,39 @@ type Memory struct {
 // GradientMemory estimates the memory for a gradient of a job's longest batch from its graph,
 // without compiling it. If the batch exceeds the model's context, Activations is 0:
 // another check reports that error.
-func (s *Session) GradientMemory(settings Settings) (m Memory, err error) {
+func (s *Session) GradientMemory(settings Settings) (Memory, error) {
+	lengths := settings.Passes().Lengths
+	m, err := s.memoryAt(settings, slices.Max(lengths))
+
+	// If only the longer rows get gradient checkpointing, the longest rows without it may need more memory.
+	keeping := slices.DeleteFunc(slices.Clone(lengths), func(length int) bool { return !s.keeps(length) })
+	if err != nil || len(keeping) == 0 || len(keeping) == len(lengths) {
+		return m, err
+	}
+
+	shorter, err := s.memoryAt(settings, slices.Max(keeping))
+	m.Kept = max(m.Kept, shorter.Kept)
+	m.Activations = max(m.Activations, shorter.Activations)
+	return m, err
+}
+
+// KeepsLanesOpen reports whether all lanes of a step are on their devices at once, because their gradients are summed there, or
+// one bucket at a time.
+func (m Memory) KeepsLanesOpen() bool { return m.Quantizes || m.Buckets.Count() > 1 }
+
+// onOneDevice returns the bytes that one device needs to compute all lanes of a step.
+func (m Memory) onOneDevice(s Settings) int64 {
+	lanes := int64(s.Lanes)
+
+	bytes := m.Frozen + m.Trained + m.Activations + lanes*m.LaneBucket
+	if m.KeepsLanesOpen() || s.TaskType.Groups().InBatch {
+		bytes += (lanes - 1) * (m.Kept + m.Tied)
+	}
+	return bytes
+}
+
+// memoryAt is GradientMemory for rows of one padded length.
+func (s *Session) memoryAt(settings Settings, length int) (m Memory, err error) {
 	m = Memory{Frozen: s.frozenBytes, Buckets: s.Buckets(), Quantizes: s.QuantizesOnDevice()}
 	for _, p := range s.trainables.packs {
 		m.Trained += precision.Bytes(s.trainables.formatOf(p), p.shape.Dimensions)
@@ -42,7 +75,14 @@ func (s *Session) GradientMemory(settings Settings) (m Memory, err error) {
 		m.Bucket = max(m.Bucket, 4*int64(p.to-p.from))
 	}
 
-	key := s.longestBatch(settings)
+	if m.Quantizes {
+		m.LaneBucket = m.Bucket
+		if s.task.bf16 {
+			m.LaneBucket /= 2
+		}
+	}
+
+	key := s.batchKey(settings, length)
 	if s.trainables.size == 0 || s.checkShape(key) != nil {
 		return m, nil //nolint:nilerr // Another check reports a batch that is too long.
 	}
@@ -58,11 +98,10 @@ func (s *Session) GradientMemory(settings Settings) (m Memory, err error) {
 	return m, err
 }
 
-func (s *Session) longestBatch(settings Settings) programKey {
-	passes := settings.Passes()
+func (s *Session) batchKey(settings Settings, length int) programKey {
 	return s.task.key(programKey{kind: gradients}, shard.Batch{
-		Rows:      passes.Rows,
-		Len:       slices.Max(passes.Lengths),
+		Rows:      settings.Passes().Rows,
+		Len:       length,
 		TargetLen: cmp.Or(settings.MaxTargetLength, settings.SequenceLen),
 	})
 }
@@ -158,7 +197,10 @@ func (m *Memory) addDownloads(s *Session) {
 	}
 }
 
-// keeps reports whether the outputs of linear layers are saved for the backward pass instead of recomputed.
-// Both ways give the same bits. Nothing is saved with gradient checkpointing, or on the Go backend. The gradient's
+// keeps reports whether the outputs of linear layers are saved for the backward pass instead of recomputed, for rows of a length.
+// On a CPU, both ways give the same bits. Nothing is saved with gradient checkpointing, or on the Go backend. The gradient's
 // graph still contains the operations behind a saved value, and unlike XLA, the Go backend would run them anyway.
-func (s *Session) keeps() bool { return !s.task.recompute && s.model.backendKind != backend.Go }
+func (s *Session) keeps(length int) bool {
+	recomputes := s.task.recomputeFrom > 0 && length >= s.task.recomputeFrom
+	return !recomputes && s.model.backendKind != backend.Go
+}

@@ -77,8 +77,8 @@ func TestMemoryFollowsTheRecipe(t *testing.T) {
 		t.Run(dir, func(t *testing.T) {
 			base := memoryOf(t, dir, nil)
 			rows := memoryOf(t, dir, func(s *Settings) { s.MicroBatchSize *= 2 })
-			again := memoryOf(t, dir, func(s *Settings) { s.GradientCheckpointing = true })
-			half := memoryOf(t, dir, func(s *Settings) { s.BF16 = true })
+			again := memoryOf(t, dir, func(s *Settings) { s.GradientCheckpointing = new(true) })
+			half := memoryOf(t, dir, func(s *Settings) { s.BF16 = new(true) })
 			full := memoryOf(t, dir, func(s *Settings) { s.Method, s.LoRA = "full", nil })
 			long := memoryOf(t, dir, func(s *Settings) { s.SequenceLen = 1 << 12 })
 

@@ -65,7 +65,9 @@ func TestLongRowsGiveTheSameBitsOnAllProcessors(t *testing.T) {
 	backendtest.EachCPU(t, "granite", func(t *testing.T, be *backend.Backend) {
 		// Only the runs on one thread recompute. They have programs of their own anyway.
 		packed := packedTask
-		packed.recompute = strings.HasSuffix(t.Name(), "x_1")
+		if strings.HasSuffix(t.Name(), "x_1") {
+			packed.recomputeFrom = job.AllLengths
+		}
 		s := startTask(t, openLong(t, be, "granite").Model, methods.Full{}, packed)
 
 		sum, err := s.fingerprint(1, []int{job.MaxDenseAttention + 16}, 0, 7, 1)

@@ -153,7 +153,7 @@ func (s *Session) build(g *Graph, key unitKey, inputShapes values[shapes.Shape],
 	// or a classifier's accuracy, the unit also has a forward program. The gradient program recomputes those outputs,
 	// so that forward program need not save activations.
 	onlyReadsOutputs := key.Unit == s.units.last(key.kind)
-	u.Keep = key.kind == gradients && !key.gradient && s.keeps() && !onlyReadsOutputs
+	u.Keep = key.kind == gradients && !key.gradient && s.keeps(key.len) && !onlyReadsOutputs
 
 	in.chunk = b.newLossChunk(number, v.in)
 	if in.chunk != nil {

@@ -38,7 +38,7 @@ func TestBlocksComputedAgainHaveTheSameGradient(t *testing.T) {
 				in := openFixture(t, tt.model+"/base").batch()
 				m := openModel(t, be, tt.model)
 				again := ownTask(m.arch)
-				again.recompute = true
+				again.recomputeFrom = job.AllLengths
 				s := startTask(t, m, tt.method, again)
 				if err := s.Upload(want.initial(s)); err != nil {
 					t.Fatal(err)
@@ -60,7 +60,7 @@ func TestBlocksComputedAgainHaveTheSameDropout(t *testing.T) {
 
 	var grads [2][]float32
 	for i, again := range []bool{false, true} {
-		s := startTask(t, m, lora, task{name: tasks.CausalLM, recompute: again})
+		s := startTask(t, m, lora, task{name: tasks.CausalLM, recomputeFrom: allLengthsIf(again)})
 		if err := s.Upload(disturbed(s, key)); err != nil {
 			t.Fatal(err)
 		}
@@ -74,4 +74,11 @@ func TestBlocksComputedAgainHaveTheSameDropout(t *testing.T) {
 	if d := furthest(grads[0], grads[1]); largest(grads[0]) == 0 || d > 1e-6*largest(grads[0]) {
 		t.Errorf("gradients differ by %v of at most %v", d, largest(grads[0]))
 	}
+}
+
+func allLengthsIf(recompute bool) int {
+	if recompute {
+		return job.AllLengths
+	}
+	return 0
 }

@@ -14,6 +14,11 @@ type Settings struct {
 	job.Tuning
 	job.Batching
 
+	// DeviceDefaults apply where the recipe leaves bf16 or gradient_checkpointing unset. ForBackend chooses them.
+	DeviceDefaults job.DeviceSettings
+	// Mixed says that other kinds of backend may share the job.
+	Mixed bool
+
 	// The learning rates only determine the multipliers in Param.Rate, because a session runs no optimizer.
 	LearningRate, HeadLearningRate float64
 
@@ -29,6 +34,7 @@ func SettingsOf(spec job.Spec) Settings {
 		Objective:        spec.Objective,
 		Tuning:           spec.Tuning,
 		Batching:         spec.Batching,
+		Mixed:            spec.Mixed,
 		LearningRate:     spec.LearningRate,
 		HeadLearningRate: spec.HeadLearningRate,
 		RefuseUnmatched:  spec.InitFrom == "",

@@ -30,7 +30,7 @@ type task struct {
 	noise            float64              // NEFTune's alpha, or 0 for no noise
 	bf16             bool                 // whether matmuls have bfloat16 operands
 	flash            bool                 // whether causal attention uses cuDNN's flash attention where possible
-	recompute        bool                 // gradient checkpointing: each block is recomputed in the backward pass
+	recomputeFrom    int                  // gradient checkpointing for rows of at least this length; 0 for none
 	isEncoderDecoder bool                 // whether the model has an encoder and a decoder
 	segmentIDs       bool                 // whether the mask also carries token type ids, as for BERT's text pairs
 	modules          sentence.Modules     // the modules that turn hidden states into an embedding vector
@@ -121,9 +121,9 @@ func taskOf(settings Settings, arch families.Architecture) (task, error) {
 	t.packed = settings.SamplePacking || (t.pooledHead && settings.Input.Embeddings == 2)
 	t.noise = settings.NeftuneNoiseAlpha
 	t.smoothing = settings.LabelSmoothingFactor
-	t.bf16 = settings.BF16
+	t.bf16 = settings.DeviceSettings().BF16
 	t.flash = settings.FlashAttention
-	t.recompute = settings.GradientCheckpointing
+	t.recomputeFrom = settings.DeviceSettings().GradientCheckpointingFrom
 	t = t.forArchitecture(arch)
 
 	if err := t.check(arch); err != nil {

@@ -8,6 +8,7 @@ graders:
   - {type: ended, weight: 0.5}
 max_completion_length: 16
 max_steps: 8
+learning_rate: 1e-3 # ten times the default, because there are so few steps
 lanes: 4 # prompts of a step
 method: lora
 chat_template: chatml # without SmolLM2's system message, which would be half of all tokens

@@ -82,6 +82,9 @@ type Origin struct {
 	XLAFlags    string            `json:"xla_flags,omitempty"`   // the value of $CARILLON_XLA_FLAGS
 	DataFiles   map[string]string `json:"data_files,omitempty"`  // the SHA-256 of each file's examples, by its path
 	Spec        json.RawMessage   `json:"spec,omitempty"`        // job.Spec: all settings, also the derived ones
+
+	// DeviceSettings are the precision and the gradient checkpointing on a GPU or TPU, and nil on a CPU.
+	DeviceSettings *job.DeviceSettings `json:"device_settings,omitempty"`
 }
 
 // Examples counts the data of a run.
@@ -133,7 +136,7 @@ type Advice struct {
 	Text string   `json:"text"`
 	Set  []string `json:"set"` // changes of the recipe: key=value
 	// Command holds the arguments of a `carillon` command to run, such as ["serve", MODEL]. It is nil if the advice is
-	// to train again with Set.
+	// to train again with Set, or if no setting would help.
 	Command []string `json:"command,omitempty"`
 }
 

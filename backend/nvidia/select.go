@@ -39,6 +39,23 @@ const (
 // but never more than a third of the free memory.
 func (g GPU) Usable() int64 { return max(g.Free-libraryBytes, g.Free*2/3) }
 
+// NominalMemory returns the memory that the GPU is sold with, such as 24e9 bytes. Total is up to 8 % less than that many GiB, and
+// varies with the driver and with ECC, so it must not decide anything that changes bits.
+func (g GPU) NominalMemory() int64 {
+	const gib = 1 << 30
+
+	var step int64 // The sizes of GPUs are multiples of this many GiB.
+	switch {
+	case g.Total > 40*gib:
+		step = 8
+	case g.Total > 12*gib:
+		step = 4
+	default:
+		step = 1
+	}
+	return (g.Total + step*gib - 1) / (step * gib) * step * 1e9
+}
+
 // memory describes the GPU's free and occupied memory, for messages.
 func (g GPU) memory() string {
 	return fmt.Sprintf("%s of its %s are free; other programs and CUDA's context hold %s",

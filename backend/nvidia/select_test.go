@@ -74,3 +74,20 @@ func TestAFixIsAddedOnce(t *testing.T) {
 		t.Errorf("error %v, want the cause with one fix", err)
 	}
 }
+
+func TestNominalMemoryIgnoresECCAndTheDriver(t *testing.T) {
+	for want, totalsInMiB := range map[int64][]int64{
+		11e9: {11011, 11264},
+		16e9: {14917, 15360, 16384},
+		24e9: {22478, 23034, 24564},
+		40e9: {40339, 40960},
+		48e9: {45373, 49140},
+		80e9: {81051, 81920},
+	} {
+		for _, total := range totalsInMiB {
+			if got := (GPU{Total: total << 20}).NominalMemory(); got != want {
+				t.Errorf("%d MiB: %d bytes, want %d", total, got, want)
+			}
+		}
+	}
+}

@@ -33,6 +33,8 @@ func (a *agent) openDevices(ctx context.Context) (schedule.Offer, error) {
 	if backend.IsDevice(choice.Kind) {
 		offer.Accelerators = len(choice.Devices)
 		offer.DeviceMemory = choice.Memory
+		offer.NominalMemory = choice.NominalMemory
+		offer.HostCores = backend.ShareOfCores(1)
 	} else {
 		offer.Cores = max(1, choice.Threads*len(a.cfg.Devices))
 	}

@@ -42,6 +42,8 @@ var bounds = map[string]bound{
 	"JobInfo.Store":    {max: 4096},
 	"JobInfo.Drills":   {max: 256},
 
+	"DeviceSettings.GradientCheckpointingFrom": count,
+
 	"Drill.Kind":   name,
 	"Drill.Target": name,
 	"Drill.During": name,
@@ -52,6 +54,7 @@ var bounds = map[string]bound{
 	"NodeMemory.CPU":                     count,
 	"NodeMemory.Host":                    count,
 	"NodeMemory.CPUWithoutCheckpointing": count,
+	"NodeMemory.GPUPool":                 count,
 	"NodeMemory.Device":                  count,
 
 	"UpdateRequest.Job": name,

@@ -18,11 +18,21 @@ type Machine struct {
 	Health  string       `json:"health,omitempty"` // describes a quarantine, or repeated failures in any jobs
 	Nodes   []NodeStatus `json:"nodes"`            // the nodes that this machine runs for its current job
 
+	Accelerators Accelerators `json:"accelerators,omitzero"`
+
 	Job     job.ID       `json:"job,omitempty"`
 	History []Assignment `json:"history"` // the machine's last jobs under this leader, oldest first
 
 	Program string    `json:"program"`                      // the version of the machine's program
 	Expires time.Time `json:"certificate_expires,omitzero"` // zero without a certificate, or if the agent renews it
+}
+
+// Accelerators describes a machine's GPUs or TPU chips. A size of 0 is not known.
+type Accelerators struct {
+	Count         int   `json:"count"`
+	Memory        int64 `json:"memory"`         // the usable bytes of each
+	NominalMemory int64 `json:"nominal_memory"` // the size of each, in bytes
+	HostCores     int   `json:"host_cores"`
 }
 
 // The leader assigns these states to machines. Otherwise a machine reports its own state, such as "idle" or "working".

@@ -318,6 +318,8 @@ func newJobInfo(j *ledger.Job) *wire.JobInfo {
 		Model:      i.Model,
 		BaseHash:   i.BaseHash,
 		Memory:     j.Scheduling.Memory,
+
+		DeviceSettings: j.DeviceSettings(),
 	}
 
 	if j.Incarnation > 0 {

@@ -146,7 +146,7 @@ func setFingerprint(v *view) decision {
 
 	i := slices.IndexFunc(ready, func(n *nodeState) bool { return fingerprintOf(n) == best })
 	hb := &ready[i].heartbeat
-	f := &ledger.Fingerprint{Hash: hb.Fingerprint, Node: hb.ID, Host: hb.Host, Kind: hb.Kind}
+	f := &ledger.Fingerprint{Hash: hb.Fingerprint, Node: hb.ID, Host: hb.Host, Kind: hb.Kind, DeviceSettings: hb.DeviceSettings}
 	reason := fmt.Sprintf("the job takes nodes like %s, with backend fingerprint %.16s", f.Node, f.Hash)
 	return decision{entry: &ledger.Entry{Fingerprint: f}, reason: reason}
 }
@@ -162,6 +162,7 @@ func recordKind(v *view) decision {
 	for _, n := range v.members() {
 		if kindOf(n) != "" && fingerprintOf(n) == f.Hash {
 			f.Kind = kindOf(n)
+			f.DeviceSettings = n.heartbeat.DeviceSettings
 			return decision{entry: &ledger.Entry{Fingerprint: &f}, reason: "the job trains on " + f.Kind}
 		}
 	}

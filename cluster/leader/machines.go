@@ -152,6 +152,13 @@ func (l *Leader) describeMachine(now time.Time, state *ledger.State, m *machineS
 		History: slices.Clone(l.term.scheduler.history[hb.ID]),
 		Program: hb.Program,
 		Expires: hb.Expires,
+
+		Accelerators: api.Accelerators{
+			Count:         hb.Offer.Accelerators,
+			Memory:        hb.Offer.DeviceMemory,
+			NominalMemory: hb.Offer.NominalMemory,
+			HostCores:     hb.Offer.HostCores,
+		},
 	}
 
 	switch isAlive := m.alive(now, l.cfg.HeartbeatTimeout); {

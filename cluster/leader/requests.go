@@ -93,7 +93,8 @@ func (l *Leader) Submit(u User, info wire.JobInfo) error {
 		Model:    info.Model,
 		Drills:   info.Drills,
 
-		Scheduling: info.Scheduling,
+		DeviceSettings: info.DeviceSettings,
+		Scheduling:     info.Scheduling,
 	}
 	return l.open(u, "submit", info.ID, s)
 }

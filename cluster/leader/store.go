@@ -268,6 +268,8 @@ func manifestOf(j *ledger.Job) checkpoint.Manifest {
 		Mixed:       c.Mixed,
 		Chunks:      c.Chunks,
 		Hashes:      c.Hashes,
+
+		DeviceSettings: j.DeviceSettings(),
 	}
 	_ = json.Unmarshal(j.Info.Params, &m.Params) // Submit has checked that the JSON is valid.
 	return m

@@ -85,6 +85,9 @@ type Submit struct {
 	ID       string          `json:"ledger,omitempty"`    // the random id of this submission, which becomes Job.Submission
 	NewSteps bool            `json:"new_steps,omitempty"` // whether reopening an ended job also changes its length to Steps
 
+	// DeviceSettings are those of the run that the job resumes or reproduces.
+	DeviceSettings *job.DeviceSettings `json:"device_settings,omitempty"`
+
 	// Scheduling applies only to a new or reopened job.
 	Scheduling job.Scheduling `json:"scheduling,omitzero"`
 }
@@ -122,6 +125,9 @@ type Fingerprint struct {
 	Node job.NodeID `json:"node"` // the first node that reported the fingerprint; empty if it comes from a checkpoint
 	Host string     `json:"host"`
 	Kind string     `json:"kind,omitempty"` // the kind of that node's devices
+
+	// DeviceSettings are those of that node, and nil on a CPU.
+	DeviceSettings *job.DeviceSettings `json:"device_settings,omitempty"`
 }
 
 // Mix records that a node with a different backend fingerprint is about to train. A recipe allows this with

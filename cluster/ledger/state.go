@@ -316,6 +316,11 @@ func (j *Job) beginSubmission(e Entry) {
 	j.Resized = e.Clock
 }
 
+// DeviceSettings returns the settings that the job's GPUs or TPUs must use, or nil if a node may choose them.
+func (j *Job) DeviceSettings() *job.DeviceSettings {
+	return cmp.Or(j.Fingerprint.DeviceSettings, j.Info.DeviceSettings)
+}
+
 // submit merges a submission into the job. The recipe may change only in settings that do not affect the job's
 // identity hash.
 func (j *Job) submit(e Entry) error {
@@ -341,6 +346,7 @@ func (j *Job) submit(e Entry) error {
 	j.Info.BaseHash = cmp.Or(s.BaseHash, j.Info.BaseHash)
 	j.Info.Store = cmp.Or(s.Store, j.Info.Store)
 	j.Info.Model = cmp.Or(s.Model, j.Info.Model)
+	j.Info.DeviceSettings = cmp.Or(s.DeviceSettings, j.Info.DeviceSettings)
 
 	if s.NewSteps || j.Info.Steps == 0 {
 		j.Info.Steps = s.Steps
@@ -378,6 +384,7 @@ func (j *Job) reopen(e Entry) {
 	// Without a checkpoint, training starts over, so the new nodes need not match the old nodes' fingerprint.
 	if j.LastCheckpoint == nil {
 		j.Fingerprint = Fingerprint{}
+		j.Info.DeviceSettings = e.Submit.DeviceSettings
 	}
 }
 

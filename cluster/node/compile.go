@@ -81,6 +81,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 	opts := c.Backend
 	opts.Threads = cmp.Or(spec.CPUThreads, opts.Threads)
 	opts.Batches = spec.Lanes / max(1, spec.Nodes, spec.MinNodes)
+	opts.MaxPool = info.Memory.GPUPool
 	be, err := backend.Open(ctx, opts)
 	if err != nil {
 		return nil, errcode.Wrap(errcode.MachineFault, err)
@@ -96,12 +97,10 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 		return err
 	}
 
-	if be.Kind() == backend.CPU && info.Memory.NeedsCheckpointing(c.LocalNodes, hostmemory.Total()) {
-		c.log.Warn("this machine has too little memory to keep all activations; turning on gradient checkpointing")
-		settings.GradientCheckpointing = true
-	}
-
 	setState("loading")
+	if settings, err = c.settingsOn(be, settings, info); err != nil {
+		return nil, err
+	}
 	base, all, err := c.load(be, settings, info.LeftOut)
 	if err != nil {
 		return nil, withDeviceCode(err)
@@ -141,6 +140,9 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 		XLAFlags:    flags,
 		Timeline:    startTimeline(be),
 	}
+	if backend.IsDevice(be.Kind()) {
+		m.DeviceSettings = new(settings.DeviceSettings())
+	}
 	if settings.TaskType.Groups().Reference {
 		m.KeepReference = s.keepReference
 	}
@@ -150,6 +152,23 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 	}
 	m.BaseHash, err = base.Hash()
 	return m, err
+}
+
+// settingsOn decides on bf16 and gradient checkpointing, unless the recipe has done so.
+func (c compiler) settingsOn(be *backend.Backend, settings model.Settings, info wire.JobInfo) (model.Settings, error) {
+	settings, err := settings.ForBackend(be.Choice(), info.DeviceSettings)
+	if err != nil {
+		return settings, err
+	}
+
+	// On a CPU, gradient checkpointing changes no bit, so it may follow the machine's memory.
+	if be.Kind() == backend.CPU && info.Memory.NeedsCheckpointing(c.LocalNodes, hostmemory.Total()) {
+		c.log.Warn("this machine has too little memory to keep all activations; turning on gradient checkpointing")
+		settings.DeviceDefaults.GradientCheckpointingFrom = job.AllLengths
+	}
+
+	c.log.Info("device settings", "chosen", settings.DeviceSettings().String())
+	return settings, nil
 }
 
 // fingerprintOf computes the backend's fingerprint by running the job's test batches, which also compiles the job's

@@ -199,6 +199,7 @@ func (n *node) newHeartbeat() wire.NodeHeartbeat {
 		b.DeviceCount = uint8(len(working))
 		b.FailedDevices = uint8(failed)
 		b.Kind = m.Kind
+		b.DeviceSettings = m.DeviceSettings
 		b.XLAFlags = m.XLAFlags
 		if failed > 0 {
 			b.Working = working

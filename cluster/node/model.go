@@ -10,6 +10,7 @@ import (
 	"carillon/backend"
 	"carillon/engine"
 	"carillon/internal/timeline"
+	"carillon/job"
 	"carillon/model"
 	"carillon/objstore"
 	"carillon/train"
@@ -22,13 +23,14 @@ type Model struct {
 
 	// KeepReference stores the weights of step 0 as the frozen reference model of a loss such as DPO. It is called
 	// once before training, and is nil if the loss needs no reference model.
-	KeepReference func(context.Context, objstore.Store) error
-	Params        []train.Param
-	BaseHash      [32]byte           // hash of the base model's weights
-	Kind          string             // the hardware, such as "cuda NVIDIA A10G" or "cpu amd64"
-	Fingerprint   string             // the compute backend's fingerprint, in hex
-	XLAFlags      string             // the extra flags that the user has set for XLA, or ""
-	Timeline      *timeline.Recorder // records a performance trace; nil unless CARILLON_TRACE is set
+	KeepReference  func(context.Context, objstore.Store) error
+	Params         []train.Param
+	BaseHash       [32]byte            // hash of the base model's weights
+	Kind           string              // the hardware, such as "cuda NVIDIA A10G" or "cpu amd64"
+	Fingerprint    string              // the compute backend's fingerprint, in hex
+	DeviceSettings *job.DeviceSettings // nil on a CPU
+	XLAFlags       string              // the extra flags that the user has set for XLA, or ""
+	Timeline       *timeline.Recorder  // records a performance trace; nil unless CARILLON_TRACE is set
 }
 
 // Loaded gives access to a model's weights in host memory and to the status of its devices. Close releases the model.

@@ -76,7 +76,9 @@ func TestTestBatchFindsTheWrongDevice(t *testing.T) {
 }
 
 func TestANodeThatIsShortOfMemoryRecomputesTheSameBits(t *testing.T) {
-	recomputes := func(m *Model) bool { return m.Loaded.(*sessions).settings.GradientCheckpointing }
+	recomputes := func(m *Model) bool {
+		return m.Loaded.(*sessions).settings.DeviceSettings().GradientCheckpointingFrom > 0
+	}
 	needing := func(bytes int64) wire.JobInfo {
 		return wire.JobInfo{Memory: job.NodeMemory{CPUWithoutCheckpointing: bytes}}
 	}

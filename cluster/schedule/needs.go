@@ -20,6 +20,10 @@ type Offer struct {
 	Cores        int    `json:"cores"`         // number of cores that XLA uses, if there are no accelerators
 	Memory       int64  `json:"memory"`        // in bytes; 0: not known
 	DeviceMemory int64  `json:"device_memory"` // bytes per accelerator; 0: not known
+
+	// These fields are set only with accelerators, for estimating a job's speed.
+	NominalMemory int64 `json:"nominal_memory,omitempty"` // as in backend.Choice
+	HostCores     int   `json:"host_cores,omitempty"`
 }
 
 // maxDevices caps the numbers of nodes and accelerators that a machine reports.

@@ -25,12 +25,15 @@ type JobInfo struct {
 	BaseHash   string          `json:"base_hash,omitempty"`
 	Generation uint64          `json:"generation,omitempty"`
 
+	// DeviceSettings are nil until the job has had a GPU or TPU. A client sets them to resume or to reproduce a run.
+	DeviceSettings *job.DeviceSettings `json:"device_settings,omitempty"`
+
 	// These fields are set in replies to a node.
 	Fingerprint string         `json:"fingerprint,omitempty"` // the fingerprint of the job's backend, once it is known
 	LeftOut     []int          `json:"left_out,omitempty"`    // the node's faulty devices, which it must not use
 	Memory      job.NodeMemory `json:"memory,omitzero"`       // from Scheduling
 
-	// These fields are for the coordinators, which do not pass them on to the nodes.
+	// These fields are for the coordinators.
 	Params     json.RawMessage `json:"params,omitempty"` // []checkpoint.Param: the trainable parameters, in the state's order
 	Drills     []job.Drill     `json:"drills,omitempty"`
 	Scheduling job.Scheduling  `json:"scheduling,omitzero"`

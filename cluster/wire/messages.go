@@ -76,6 +76,9 @@ type NodeHeartbeat struct {
 	XLAFlags    string `json:"xla_flags,omitempty"`   // the user's XLA flags, which are part of the fingerprint
 	Identity    string `json:"identity,omitempty"`    // the job's identity, in hex
 
+	// DeviceSettings are those with which the fingerprint was computed, and nil on a CPU.
+	DeviceSettings *job.DeviceSettings `json:"device_settings,omitempty"`
+
 	Records     []train.Record   `json:"records,omitempty"`      // the step metrics after step NodeReply.Recorded
 	Eval        *checkpoint.Eval `json:"eval,omitempty"`         // the last finished evaluation
 	Chunks      []StoredChunk    `json:"chunks,omitempty"`       // FullState entries, and uploaded chunks not yet acknowledged

@@ -54,11 +54,11 @@ var foreignKeys = []foreignKey{
 	{different, "quantization_bit", "write load_in_%sbit: true, for 4 or 8 bits"},
 	{
 		different, "torch_dtype dtype",
-		"training uses float32, or bf16: true on a GPU; write save_dtype for the weights that method full exports",
+		"the key bf16 sets the precision of training; write save_dtype for the weights that method full exports",
 	},
 	{switchedOn, "pure_bf16 bfloat16 mixed_precision", "write bf16: true; the trained parameters stay in float32"},
 	{different, "disable_gradient_checkpointing", "write gradient_checkpointing: true or false"},
-	{unsupported, "fp16 float16 fp8 fp8_*", "training is in float32; bf16: true is for GPUs"},
+	{unsupported, "fp16 float16 fp8 fp8_*", "training uses bf16 where the device supports it, and otherwise float32"},
 	{
 		unsupported,
 		"gptq gptq_* qat quantization_method quantization_type double_quantization bnb_* use_bnb_* model_quantization_config* " +
@@ -283,7 +283,7 @@ func isBlank(value string) bool { return slices.Contains([]string{"", "~", "null
 
 // foreignValues holds the advice for values that only other trainers accept, by key and value.
 var foreignValues = map[string]map[string]string{
-	"bf16":          {"auto": "write true for a GPU, or leave it out"},
+	"bf16":          {"auto": "that is the default, so leave it out"},
 	"max_steps":     {"-1": "leave it out, so that num_epochs decides"},
 	"chat_template": {"tokenizer_default": "that is the default, so leave it out"},
 	"loss_type":     {"sigmoid": "that is the only loss of dpo, so leave it out"},

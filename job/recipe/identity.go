@@ -16,7 +16,7 @@ import (
 )
 
 // IdentityFormat is hashed into every identity. Raise it when the hashed fields or a job's arithmetic change.
-const IdentityFormat = 10
+const IdentityFormat = 11
 
 // IsInIdentity reports whether a key of a recipe can change the trained weights.
 func IsInIdentity(name string) bool {
@@ -24,7 +24,8 @@ func IsInIdentity(name string) bool {
 	return k == nil || !k.outsideIdentity
 }
 
-// Identity returns the hash that names a job: two jobs with the same identity train the same weights. It is the SHA-256 of
+// Identity returns the hash that names a job: two jobs with the same identity train the same weights, given the same
+// kind of device and the same job.DeviceSettings, which the backend's fingerprint checks. It is the SHA-256 of
 // the canonical JSON (sorted keys, shortest numbers) of all settings that can change the weights. The hashes of the base
 // model, the data and the initial adapter replace their paths.
 func Identity(s job.Spec, base, data [32]byte) [32]byte {

@@ -29,7 +29,7 @@ func whole(t *testing.T) job.Spec {
 func TestIdentityStaysTheSame(t *testing.T) {
 	s := whole(t)
 	id := Identity(s, [32]byte{1}, [32]byte{2})
-	const want = "a6ed720cf48a651a5532b77909677836a1d478d934ff4a3eb28ff6803af14c5d"
+	const want = "f84710f52607fef2789b724ef63de1985325914f2616a75985043a4fb2cf2159"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}

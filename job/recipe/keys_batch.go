@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"math/bits"
 	"slices"
 
 	"carillon/job"
@@ -30,7 +31,7 @@ func batchKeys() []key {
 		},
 		{
 			name:         "batch_size",
-			doc:          "[8 to 32](../guides/settings.md#defaults), chosen from the data",
+			doc:          "[8 to 32](../guides/settings.md#defaults), or up to 128 for method full, by the size of the dataset",
 			reason:       "lanes x micro_batch_size",
 			choose:       chooseBatchSize,
 			bounds:       between(1, unbounded),
@@ -57,7 +58,7 @@ func batchKeys() []key {
 		},
 		{
 			name:     "num_epochs",
-			doc:      "3, or up to 10 for a small dataset; 1 to 3 for preferences and grpo",
+			doc:      "usually 3; [1 to 10](../guides/settings.md#defaults) by the task and the size of the dataset",
 			choose:   chooseEpochs,
 			bounds:   between(0, 1<<20),
 			excludes: "max_steps",
@@ -76,8 +77,11 @@ const (
 	// lane gets half as many lanes.
 	usualLanes = 8
 
-	// The default batch size grows up to maxBatch, as long as an epoch still has stepsPerEpoch steps.
+	// The default batch size grows up to maxBatch, as long as an epoch still has stepsPerEpoch steps. LoRA tolerates
+	// larger batches less well than full fine-tuning (Schulman et al., 2025, "LoRA Without Regret"), which goes on to
+	// maxFullBatch, as in Tulu 3 and Alpaca.
 	maxBatch      = 32
+	maxFullBatch  = 128
 	stepsPerEpoch = 125
 
 	// A task with a classification or regression head gets a batch size of at least headBatch, provided that there
@@ -94,6 +98,14 @@ const (
 	laneTokens = 512
 	laneValues = 1 << 20
 
+	// fullLaneTokens is the budget in full fine-tuning. Each lane then holds and quantizes its own gradient of the model's weights,
+	// so many short lanes would take more memory and more time than a few long ones.
+	fullLaneTokens = 8192
+
+	// maxFullLanes limits the default batch in full fine-tuning. All lanes of a step are then in memory at once, so more lanes
+	// cannot make room for long examples, as they do for an adapter.
+	maxFullLanes = 16
+
 	// A lane has a fixed cost: it reads all weights and writes a whole gradient. With few tokens in a lane, that cost
 	// dominates, so the number of lanes is halved if each would get fewer than minLaneTokens tokens. This is not done
 	// for a hidden size above smallWidth: such a model needs many machines, and each machine needs at least one lane.
@@ -101,7 +113,7 @@ const (
 	smallWidth    = 1024
 )
 
-// batchSizeForData returns the batch size that suits the data and the model.
+// batchSizeForData returns the batch size that suits the size of the dataset.
 func (r *resolver) batchSizeForData() int {
 	switch {
 	case r.facts.Tokens.Examples == 0, r.spec.SamplePacking: // a packed row already holds several examples
@@ -109,7 +121,29 @@ func (r *resolver) batchSizeForData() int {
 	case r.spec.TaskType == tasks.GRPO: // each prompt becomes many rows, one per sampled answer
 		return usualLanes / 2
 	}
-	return usualLanes * max(1, min(r.wantedBatchSize()/usualLanes, r.examplesThatFit()))
+
+	task := r.spec.TaskType
+	examples := r.facts.Tokens.Examples
+
+	batch := examples / stepsPerEpoch
+	switch {
+	case task.Output() == tasks.Vector: // the other examples may serve as negatives
+		batch = max(batch, min(maxBatch, examples/minVectorSteps))
+	case task.HasHead() && examples >= headBatchExamples:
+		batch = max(batch, headBatch)
+	}
+
+	limit := maxBatch
+	if r.spec.Method == "full" {
+		limit = min(maxFullBatch, maxFullLanes*r.examplesThatFit())
+	}
+
+	batch = min(batch, limit)
+	if batch > maxBatch {
+		// A power of two can be divided into lanes of any memory budget, and evenly among devices.
+		return 1 << (bits.Len(uint(batch)) - 1)
+	}
+	return usualLanes * max(1, batch/usualLanes)
 }
 
 // targetBatchSize returns the batch size that the defaults of lanes and micro_batch_size aim for.
@@ -148,23 +182,6 @@ func (r *resolver) lanesFor(batch int) int {
 	return best
 }
 
-// wantedBatchSize returns the batch size that suits the size of the dataset, without regard to memory.
-func (r *resolver) wantedBatchSize() int {
-	task := r.spec.TaskType
-	examples := r.facts.Tokens.Examples
-
-	// Embedding models prefer large batches, because the other examples may serve as negatives.
-	if task.Output() == tasks.Vector {
-		return min(maxBatch, examples/minVectorSteps)
-	}
-
-	batch := min(maxBatch, examples/stepsPerEpoch)
-	if task.HasHead() && examples >= headBatchExamples {
-		return max(batch, headBatch)
-	}
-	return batch
-}
-
 // examplesThatFit returns how many of the longest examples a lane has memory for. It may be 0.
 func (r *resolver) examplesThatFit() int {
 	task := r.spec.TaskType
@@ -175,6 +192,9 @@ func (r *resolver) examplesThatFit() int {
 	}
 
 	tokens := laneTokens
+	if r.spec.Method == "full" {
+		tokens = fullLaneTokens
+	}
 	if !task.PredictsTokens() {
 		tokens = max(tokens, laneValues/cmp.Or(r.facts.Base.Width, usualWidth))
 	}
@@ -263,13 +283,30 @@ func chooseEpochs(r *resolver) (any, string) {
 	}
 
 	epochs := r.epochsForData()
-	switch epochs {
-	case 3:
+	defaults := r.spec.TaskType.Defaults()
+
+	switch {
+	case epochs == 3:
 		return epochs, r.ifTrained("as usual")
-	case r.spec.TaskType.Defaults().MaxEpochs:
+	case epochs < defaults.MinEpochs:
+		return epochs, r.ifTrained("the dataset is large")
+	case epochs == defaults.MaxEpochs:
 		return epochs, r.ifTrained("the data is small")
 	}
 	return epochs, r.ifTrained("for enough steps")
+}
+
+// CanMemorize reports whether a job's task and method can learn a small dataset by heart within a few epochs.
+func CanMemorize(s job.Spec) bool {
+	return s.TaskType == tasks.CausalLM && !job.MethodNamed(s.Method).LearnsSlowly
+}
+
+// wouldMemorize reports whether more epochs, or a higher learning rate, would make a decoder memorize a small dataset instead of
+// learning from it. That is so if its answers vary. If they mostly repeat each other, as those of a persona or a set of labels do,
+// the model is meant to learn their words, and needs the steps (docs/results.md#default-hyperparameters).
+func (r *resolver) wouldMemorize() bool {
+	answersVary := r.facts.Tokens.RepeatedAnswers < 0.5
+	return CanMemorize(r.spec) && answersVary
 }
 
 // epochsForData returns the number of epochs that gives the task enough steps, within the task's limits. The
@@ -288,8 +325,25 @@ func (r *resolver) epochsForData() float64 {
 		}
 	}
 
+	if r.wouldMemorize() {
+		steps = 0
+	}
+
 	enough := math.Ceil(float64(steps*r.batchSize()) / float64(r.facts.Tokens.Examples))
-	return min(max(defaults.MinEpochs, enough), defaults.MaxEpochs)
+	epochs := min(max(defaults.MinEpochs, enough), defaults.MaxEpochs)
+
+	// For hundreds of thousands of chats, Tulu 3 uses two epochs, and the recipes of Tinker and Axolotl mostly use one.
+	const (
+		twoEpochExamples = 50_000
+		oneEpochExamples = 500_000
+	)
+	switch examples := r.facts.Tokens.Examples; {
+	case examples >= oneEpochExamples:
+		return 1
+	case examples >= twoEpochExamples:
+		return min(epochs, 2)
+	}
+	return epochs
 }
 
 func chooseBuckets(r *resolver) (any, string) {

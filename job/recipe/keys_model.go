@@ -25,11 +25,12 @@ func modelKeys() []key {
 			},
 			remote: anyValue,
 		},
-		{name: "bf16", remote: anyValue},
+		{name: "bf16", doc: "[true where the device supports it](backends.md#on-a-gpu-or-tpu)", remote: anyValue},
 		{
 			name: "flash_attention",
 			check: func(r *resolver) string {
-				return when(r.spec.FlashAttention && !r.spec.BF16,
+				forbidsBF16 := r.spec.BF16 != nil && !*r.spec.BF16
+				return when(r.spec.FlashAttention && forbidsBF16,
 					"true without bf16; set bf16: true and use an NVIDIA GPU, or set flash_attention: false")
 			},
 			remote: anyValue,
@@ -51,8 +52,7 @@ func modelKeys() []key {
 		},
 		{
 			name:         "gradient_checkpointing",
-			doc:          "false; a node on the CPU turns it on if it would not fit otherwise",
-			unsaved:      true, // saving "false" would stop a rerun from turning it on when memory is short
+			doc:          "[true where the activations would not fit](../guides/memory.md)",
 			remote:       anyValue,
 			trainingOnly: true,
 		},

@@ -1,6 +1,7 @@
 package recipe
 
 import (
+	"math"
 	"strconv"
 
 	"carillon/job"
@@ -123,6 +124,11 @@ func LearningRate(t job.Tuning, task tasks.Task, width int) float64 {
 	return rate
 }
 
+// DefaultRate returns LearningRate for a job's method, task and batch size.
+func DefaultRate(s job.Spec, width int) float64 {
+	return twoDigits(LearningRate(s.Tuning, s.TaskType, width) * batchRateFactor(s))
+}
+
 // twoDigits rounds a rate to two significant digits, as it is printed. A user who copies the printed rate into a
 // recipe then gets exactly the same job.
 func twoDigits(rate float64) float64 {
@@ -132,16 +138,16 @@ func twoDigits(rate float64) float64 {
 
 func chooseLearningRate(r *resolver) (any, string) {
 	s := r.spec
-	reason := r.ifTrained("for method " + s.Method + " and this size of model and data")
+	reason := r.ifTrained("for method " + s.Method + " and this size of model, batch and dataset")
 
-	rate := LearningRate(s.Tuning, s.TaskType, r.facts.Base.Width)
+	rate := DefaultRate(s, r.facts.Base.Width)
 	if rate == 0 {
 		// The key "method" reports the unknown method. Return any valid rate, so that learning_rate is not reported too.
 		return 1, ""
 	}
 
 	examples := r.facts.Tokens.Examples
-	if s.Method != "lora" || s.TaskType == tasks.GRPO || examples == 0 {
+	if s.Method != "lora" || s.TaskType == tasks.GRPO || r.wouldMemorize() || examples == 0 {
 		return rate, reason
 	}
 
@@ -150,9 +156,25 @@ func chooseLearningRate(r *resolver) (any, string) {
 	batching := job.Batching{Lanes: r.batchSize(), MicroBatchSize: 1, NumEpochs: r.epochsForData()}
 	if steps := batching.TotalSteps(examples); steps < MinSteps {
 		boost := min(2, MinSteps/float64(steps))
-		rate = twoDigits(min(job.MethodNamed(s.Method).MaxRate, rate*boost))
+		rate = max(rate, twoDigits(min(job.MethodNamed(s.Method).MaxRate, rate*boost)))
 	}
 	return rate, reason
+}
+
+// batchRateFactor returns the factor by which a large batch raises the learning rate. Adam's rate scales with the square root of
+// the batch size (Malladi et al., 2022, https://arxiv.org/abs/2205.10287). That rule fails for very large batches, so the factor
+// ends at 2, up to which it is measured (docs/results.md#default-hyperparameters).
+func batchRateFactor(s job.Spec) float64 {
+	if s.IsFitted() {
+		return 1
+	}
+
+	// This is the batch size up to which the rates in job.Methods apply unchanged.
+	reference := maxBatch
+	if s.Method == "lora" && s.TaskType == tasks.CausalLM {
+		reference = usualLanes
+	}
+	return min(max(1, math.Sqrt(float64(max(1, s.Lanes*s.MicroBatchSize))/float64(reference))), 2)
 }
 
 // chooseHeadLearningRate gives an encoder's new head a higher rate. The head starts from random weights, and

@@ -86,10 +86,10 @@ func TestParseReadsEveryKey(t *testing.T) {
 	want := job.Spec{
 		Model: job.Model{
 			BaseModel:             "models/gpt2",
-			BF16:                  true,
+			BF16:                  new(true),
 			FlashAttention:        true,
 			LoadIn4Bit:            true,
-			GradientCheckpointing: true,
+			GradientCheckpointing: new(true),
 		},
 		Data: job.Data{
 			Datasets: []job.Dataset{
@@ -250,7 +250,7 @@ func TestParseMethodSections(t *testing.T) {
 
 func TestParseAcceptsAxolotlSpellings(t *testing.T) {
 	theirs := "base_model: b\ndatasets: {path: x.jsonl}\nadapter: lora\nlora_r: 4\nlora_alpha: 32\nlora_dropout: 0.1\n" +
-		"lora_target_modules: [q_proj]\nbf16: false\nwarmup_ratio:\n"
+		"lora_target_modules: [q_proj]\nload_in_8bit: false\nwarmup_ratio:\n"
 	ours := "base_model: b\ndatasets: [{path: x.jsonl}]\nmethod: lora\nlora: {r: 4, lora_alpha: 32, lora_dropout: 0.1, target_modules: " +
 		"q_proj}\n"
 
@@ -302,7 +302,7 @@ func TestParseRefuses(t *testing.T) {
 		{small + "max_seq_length: 128\n", "write sequence_len: 128"},
 		{small + "sequence_length: 128\n", "write sequence_len: 128"},
 		{small + "lr_scheduler_type: cosine\n", "write lr_scheduler: cosine"},
-		{small + "torch_dtype: bfloat16\n", "r.yaml:4: torch_dtype is not a key here: training uses float32"},
+		{small + "torch_dtype: bfloat16\n", "r.yaml:4: torch_dtype is not a key here: the key bf16 sets"},
 		{small + "eval_sample_packing: true\n", "sample_packing packs validation examples too; leave it out"},
 		{small + "packing: true\n", "packing is spelled sample_packing here"},
 		{
@@ -479,7 +479,7 @@ func TestParseListsEveryForeignKey(t *testing.T) {
 			"r.yaml:8: liger_rope has no effect here",
 			"r.yaml:9: special_tokens is not supported",
 			"r.yaml:10: rl is not a key here: write task_type: dpo",
-			"r.yaml:11: bf16: auto; write true for a GPU, or leave it out",
+			"r.yaml:11: bf16: auto; that is the default, so leave it out",
 		},
 		"model_name_or_path: b\nstage: sft\nfinetuning_type: lora\nlora_rank: 8\ndataset: x\nuse_galore: true": {
 			"r.yaml:1: model_name_or_path is spelled base_model here: write base_model: b",

@@ -28,6 +28,9 @@ func TestChoose(t *testing.T) {
 		mails = append(mails, slices.Repeat([]int{20 + n}, 20-n)...)
 	}
 
+	persona := facts(384, 16, short, 0)
+	persona.Tokens.RepeatedAnswers = 0.7
+
 	type settings struct {
 		rate, warmup, epochs float64
 		batch, evalSteps     int
@@ -38,17 +41,25 @@ func TestChoose(t *testing.T) {
 		facts  Facts
 		want   settings
 	}{
-		{"lora", facts(384, 240, mails, 60), settings{1.5e-3, 0.1, 4, 8, 30, []int{32, 40}}},
-		{"lora", facts(64, 240, short, 0), settings{3e-3, 0.1, 4, 8, 0, []int{24}}},
-		{"lora", facts(384, 16, short, 0), settings{3e-3, 0.1, 10, 8, 0, []int{24}}},
+		{"lora", facts(384, 240, mails, 60), settings{1.5e-3, 0.1, 3, 8, 30, []int{32, 40}}},
+		{"lora", facts(64, 240, short, 0), settings{3e-3, 0.1, 3, 8, 0, []int{24}}},
+		{"lora", facts(384, 16, short, 0), settings{1.5e-3, 0.1, 3, 8, 0, []int{24}}},
+		{"lora", persona, settings{3e-3, 0.1, 10, 8, 0, []int{24}}},
+		{"ia3", facts(384, 16, short, 0), settings{1e-3, 0.1, 10, 8, 0, []int{24}}},
 		{"full\nsample_packing: true\nsequence_len: 64", facts(768, 5000, nil, 0), settings{5e-5, 0.1, 3, 8, 0, []int{64}}},
-		{"full", facts(384, 240, short, 500), settings{1e-4, 0.1, 4, 8, 188, []int{24}}},
+		{"full", facts(384, 240, short, 500), settings{1e-4, 0.1, 3, 8, 188, []int{24}}},
 		{"full", facts(768, 2000, short, 100), settings{5e-5, 0.1, 3, 16, 125, []int{24}}},
 		{"full", facts(768, 5000, short, 0), settings{5e-5, 0.1, 3, 32, 0, []int{24}}},
-		{"full", facts(768, 5000, []int{510}, 0), settings{5e-5, 0.1, 3, 8, 0, []int{512}}},
+		{"full", facts(768, 5000, []int{510}, 0), settings{5e-5, 0.1, 3, 32, 0, []int{512}}},
+		{"lora", facts(4096, 50_000, []int{510}, 0), settings{2.8e-4, 0.1, 2, 32, 0, []int{512}}},
+		{"full", facts(4096, 15_999, short, 0), settings{1.3e-5, 0.1, 3, 64, 0, []int{24}}},
+		{"full", facts(4096, 500_000, short, 0), settings{1.9e-5, 0.1, 1, 128, 0, []int{24}}},
+		{"full\nsequence_len: 4096", facts(4096, 20_000, []int{4096}, 0), settings{9.4e-6, 0.1, 3, 32, 0, []int{4096}}},
+		{"full\nbatch_size: 1024", facts(4096, 5000, short, 0), settings{1.9e-5, 0.1, 3, 1024, 0, []int{24}}},
+		{"full\ntask_type: dpo", facts(4096, 5000, short, 0), settings{9.4e-7, 0.1, 1, 32, 0, []int{24}}},
 		{"full\nlanes: 2\neval_steps: 0", facts(768, 5000, short, 500), settings{5e-5, 0.1, 3, 32, 0, []int{24}}},
 		{"full\nnum_epochs: 100", facts(768, 80, short, 20), settings{5e-5, 0.1, 100, 8, 50, []int{24}}},
-		{"lora", facts(4096, 60, append(short, 500), 0), settings{1.9e-4, 0.1, 10, 8, 0, []int{24, 512}}},
+		{"lora", facts(4096, 60, append(short, 500), 0), settings{1.4e-4, 0.1, 3, 8, 0, []int{24, 512}}},
 		{"lora\nlearning_rate: 1e-5", facts(384, 500, append(short, 25), 0), settings{1e-5, 0.1, 3, 8, 0, []int{24, 32}}},
 		{"full\nwarmup_steps: 3\nmax_steps: 9\nsequence_len: 64", facts(384, 5000, short, 60), settings{1e-4, 0, 0, 32, 0, []int{24}}},
 	} {
@@ -143,9 +154,9 @@ func TestSettingsSayWhereTheyCameFrom(t *testing.T) {
 		{settings, "weight_decay", "0.1 flag false "},
 		{settings, "lora.r", "3 init_from false "},
 		{settings, "adam_beta1", "0.9 default false as in transformers"},
-		{settings, "num_epochs", "4 default true for enough steps"},
+		{settings, "num_epochs", "3 default true as usual"},
 		{settings, "length_buckets", "[24] default true the lengths of the data, in tokens"},
-		{onResuming, "num_epochs", "4 checkpoint false "},
+		{onResuming, "num_epochs", "3 checkpoint false "},
 	} {
 		s := tt.settings[slices.IndexFunc(tt.settings, func(s Setting) bool { return s.Key == tt.key })]
 		if got := fmt.Sprintf("%s %s %t %s", s.Text(), s.Source, s.Chosen, s.Reason); got != tt.want {

@@ -55,7 +55,8 @@ func TestAChangeIsLikeARecipe(t *testing.T) {
 		{"num_epochs", "0.5", "num_epochs: 0.5"},
 		{"store", "", "store: ''"},
 		{"lanes", "null", ""},
-		{"bf16", "false", ""},
+		{"bf16", "false", "bf16: false"},
+		{"load_in_8bit", "false", ""},
 	} {
 		got := with(t, recipeOf(t, small), tt.key+"="+tt.value).Spec()
 		if want := parsed(t, small+tt.recipe+"\n"); !reflect.DeepEqual(got, want) {

@@ -260,9 +260,9 @@ var table = []taskRow{
 		groups:   &Groups{Metrics: []string{"accuracy"}},
 		wording:  Wording{Name: "text ranking"},
 	},
-	preferences(DPO, 11, 0.1, Groups{Reference: true}),
-	preferences(SimPO, 12, 2.5, Groups{}),
-	preferences(ORPO, 13, 0.1, Groups{}),
+	preferences(DPO, 11, 0.1, alignmentRateFactor, Groups{Reference: true}),
+	preferences(SimPO, 12, 2.5, alignmentRateFactor, Groups{}),
+	preferences(ORPO, 13, 0.1, orpoRateFactor, Groups{}),
 	{
 		name:     Reward,
 		code:     10,
@@ -276,14 +276,21 @@ var table = []taskRow{
 		wording:  Wording{Name: "text ranking"},
 	},
 	{
-		name:     GRPO,
-		code:     14,
-		aliases:  []string{"reinforcement"},
-		output:   NextTokens,
-		example:  Prompt,
-		defaults: Defaults{ExcessLength: "drop", MinSteps: 12, MinEpochs: 1, MaxEpochs: 3, Temperature: 1},
-		metrics:  []string{string(AsReward), "completions/mean_length", "loss"},
-		hf:       textGeneration,
+		name:    GRPO,
+		code:    14,
+		aliases: []string{"reinforcement"},
+		output:  NextTokens,
+		example: Prompt,
+		defaults: Defaults{
+			ExcessLength: "drop",
+			MinSteps:     12,
+			MinEpochs:    1,
+			MaxEpochs:    3,
+			RateFactor:   alignmentRateFactor,
+			Temperature:  1,
+		},
+		metrics: []string{string(AsReward), "completions/mean_length", "loss"},
+		hf:      textGeneration,
 		groups: &Groups{Metrics: []string{
 			"frac_reward_zero_std", "completions/mean_length", "completions/clipped_ratio", "sampling/sampling_logp_difference/mean",
 		}},
@@ -296,20 +303,28 @@ var (
 	sentenceSimilarity = HFNames{PEFT: "FEATURE_EXTRACTION", Class: "Model", Pipeline: "sentence-similarity"}
 )
 
+const (
+	// alignmentRateFactor gives full fine-tuning of an 8B model a learning rate of 9.4e-7. TRL's default for DPO and GRPO is 1e-6,
+	// and Tulu 3 uses 5e-7 for DPO (Lambert et al., 2024, https://arxiv.org/abs/2411.15124).
+	alignmentRateFactor = 0.1
+
+	// orpoRateFactor is higher, because ORPO's loss includes the supervised one. Its authors use 8e-6 (Hong et al., 2024,
+	// https://arxiv.org/abs/2403.07691).
+	orpoRateFactor = 0.25
+)
+
 // preferences returns the row of a task that learns from a chosen and a rejected answer.
-func preferences(name Task, code uint32, beta float64, groups Groups) taskRow {
+func preferences(name Task, code uint32, beta, rateFactor float64, groups Groups) taskRow {
 	groups.Metrics = []string{
 		"rewards/accuracies", "rewards/margins", "rewards/chosen", "rewards/rejected", "logps/chosen", "logps/rejected",
 	}
 
 	return taskRow{
-		name:    name,
-		code:    code,
-		output:  NextTokens,
-		example: Pair,
-		// These tasks get a quarter of the method's learning rate. The full rate soon lowers the probability of the
-		// chosen answer along with that of the rejected one.
-		defaults: Defaults{ExcessLength: "drop", MinSteps: 12, MinEpochs: 1, MaxEpochs: 3, Beta: beta, RateFactor: 0.25},
+		name:     name,
+		code:     code,
+		output:   NextTokens,
+		example:  Pair,
+		defaults: Defaults{ExcessLength: "drop", MinSteps: 12, MinEpochs: 1, MaxEpochs: 3, Beta: beta, RateFactor: rateFactor},
 		metrics:  slices.Concat(groups.Metrics, []string{"logps/accuracies", "loss"}),
 		hf:       textGeneration,
 		groups:   &groups,

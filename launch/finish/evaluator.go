@@ -127,7 +127,9 @@ func (e *evaluator) withResult(ctx context.Context, fn func(context.Context, *pr
 // checkCopiesFit returns an error if the given number of copies of the model do not fit into this machine's memory.
 func (e *evaluator) checkCopiesFit(ctx context.Context, copies int64) error {
 	// Training has held the same weights and more, unless bf16 has halved them.
-	if copies == 1 && e.TrainedHere && !e.Spec.BF16 {
+	device := e.Run.Origin.DeviceSettings
+	usedBF16 := device != nil && device.BF16
+	if copies == 1 && e.TrainedHere && !usedBF16 {
 		return nil
 	}
 

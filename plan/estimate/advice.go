@@ -10,6 +10,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"carillon/backend"
+	"carillon/job"
 	"carillon/plan"
 	"carillon/plan/memory"
 	"carillon/plan/steptime"
@@ -25,9 +26,13 @@ const (
 // LocalWarnings says why a job will be slow on this machine's GPUs or TPUs, and which settings would help. planned is
 // the job's memory plan for the backend c. If the device's speed is unknown, the advice has no figures.
 func LocalWarnings(p *plan.Plan, planned memory.Plan, c backend.Choice) []string {
-	j := setup{plan: p, memoryPlan: planned, hasBF16: c.HasBF16()}
-	j.Machines = steptime.Machines{Count: 1, Devices: len(c.Devices), Cores: runtime.GOMAXPROCS(0)}
-	j.Device, _ = steptime.DeviceOf(c.Device, c.Memory)
+	return warningsOn(p, planned, c, steptime.Machines{Count: 1, Devices: len(c.Devices), Cores: runtime.GOMAXPROCS(0)})
+}
+
+// warningsOn returns the warnings for machines whose devices are those of the backend c.
+func warningsOn(p *plan.Plan, planned memory.Plan, c backend.Choice, m steptime.Machines) []string {
+	j := setup{Machines: m, plan: p, memoryPlan: planned, backend: c}
+	j.Device, _ = steptime.DeviceOf(c.Device, c.NominalMemory)
 
 	j, err := j.withCosts()
 	if err != nil {
@@ -54,21 +59,21 @@ type setting struct {
 var (
 	bf16 = setting{
 		key:     "bf16",
-		applies: func(j setup) bool { return j.hasBF16 && !j.memoryPlan.BF16 },
-		enable:  func(m *memory.Plan) { m.BF16 = true },
+		applies: func(j setup) bool { return j.backend.HasBF16() && !j.memoryPlan.DeviceSettings().BF16 },
+		enable:  func(m *memory.Plan) { m.BF16 = new(true) },
 	}
 	flashAttention = setting{
 		key: "flash_attention",
 		applies: func(j setup) bool {
 			m := j.memoryPlan
-			return j.hasBF16 && m.BF16 && !m.FlashAttention && m.Base.CouldFlash && m.Kind != backend.TPU
+			return j.backend.HasBF16() && m.DeviceSettings().BF16 && !m.FlashAttention && m.Base.CouldFlash && m.Kind != backend.TPU
 		},
 		enable: func(m *memory.Plan) { m.FlashAttention = true },
 	}
 	gradientCheckpointing = setting{
 		key:     "gradient_checkpointing",
-		applies: func(j setup) bool { return !j.memoryPlan.GradientCheckpointing },
-		enable:  func(m *memory.Plan) { m.GradientCheckpointing = true },
+		applies: func(j setup) bool { return j.memoryPlan.DeviceSettings().GradientCheckpointingFrom != job.AllLengths },
+		enable:  func(m *memory.Plan) { m.GradientCheckpointing = new(true) },
 	}
 	loadIn4Bit = setting{
 		key:     "load_in_4bit",
@@ -88,7 +93,7 @@ func (j setup) enable(settings ...setting) (changed setup, ok bool) {
 	}
 
 	var err error
-	changed.memoryPlan, err = changed.memoryPlan.OnBackend()
+	changed.memoryPlan, err = changed.memoryPlan.On(j.backend, nil)
 	return changed, err == nil
 }
 
@@ -110,11 +115,10 @@ func (j setup) gainOf(changed setup) string {
 	return fmt.Sprintf("would take an estimated %.0f %% of the time", 100*ratio)
 }
 
-// againstOffloading lists the ways to save device memory, from the least to the most change of the result.
+// againstOffloading lists the ways to save device memory, from the least to the most change of the result. kernelAdvice
+// covers bf16.
 var againstOffloading = [][]setting{
 	{gradientCheckpointing},
-	{bf16},
-	{bf16, gradientCheckpointing},
 	{loadIn4Bit},
 	{loadIn4Bit, gradientCheckpointing},
 }

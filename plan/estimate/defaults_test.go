@@ -13,6 +13,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"carillon/cluster/api"
 	"carillon/internal/testtool"
 	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
@@ -141,13 +142,7 @@ func cellsOf(t *testing.T, p *plan.Plan, m steptime.Machines) []string {
 	}
 
 	s := j.memoryPlan
-	settings := fmt.Sprintf("%d x %d, rate %g, %g epochs", s.Lanes, s.MicroBatchSize, s.LearningRate, s.NumEpochs)
-	if s.BF16 {
-		settings += ", bf16"
-	}
-	if s.GradientCheckpointing {
-		settings += ", checkpointing"
-	}
+	settings := fmt.Sprintf("%d x %d, rate %g, %g epochs, %v", s.Lanes, s.MicroBatchSize, s.LearningRate, s.NumEpochs, s.DeviceSettings())
 
 	node := s.Predict().Node
 	cells := []string{
@@ -168,21 +163,48 @@ func cellsOf(t *testing.T, p *plan.Plan, m steptime.Machines) []string {
 		humanize.Comma(int64(j.tokens()/step.Seconds())))
 }
 
-// With XLA's compiler for an L4 and the real offloading code, this job copies 153 GB in a step, and 0.76 GB with gradient
+// With XLA's compiler for an L4 and the real offloading code, this job copies 0.76 GB in a step, and 153 GB without gradient
 // checkpointing.
-func TestTheAdviceAgainstOffloadingEndsIt(t *testing.T) {
+func TestLongRowsGetGradientCheckpointing(t *testing.T) {
 	testtool.Long(t)
 	m := machinesOf(t, 1, "RTX4090", 8)
-	set := []string{"bf16=true", "lanes=8", "micro_batch_size=1", "length_buckets=2048"}
 
-	before := estimate(t, llama8B.plan(t, set...), m)
-	after := estimate(t, llama8B.plan(t, append(set, "gradient_checkpointing=true")...), m)
-	checkNear(t, "bytes copied", before.Step.Copied, 153e9, 0.2)
-	checkNear(t, "bytes copied with gradient checkpointing", after.Step.Copied, 0.76e9, 0.02)
+	byDefault := estimate(t, llama8B.plan(t, "batch_size=8", "length_buckets=2048"), m)
+	without := estimate(t, llama8B.plan(t, "batch_size=8", "length_buckets=2048", "gradient_checkpointing=false"), m)
+	checkNear(t, "bytes copied", byDefault.Step.Copied, 0.76e9, 0.02)
+	checkNear(t, "bytes copied without gradient checkpointing", without.Step.Copied, 153e9, 0.2)
 
-	want := fmt.Sprintf("with gradient_checkpointing: true it fits, and a step would take an estimated %.0f %%",
-		100*after.Step.Seconds()/before.Step.Seconds())
-	if !strings.Contains(strings.Join(before.Warnings, "\n"), want) {
-		t.Errorf("the warnings are %q, want %q", before.Warnings, want)
+	checkWarns(t, without.Warnings, fmt.Sprintf("with gradient_checkpointing: true it fits, and a step would take an estimated %.0f %%",
+		100*byDefault.Step.Seconds()/without.Step.Seconds()))
+}
+
+func TestAClusterWarnsOfItsSmallGPUs(t *testing.T) {
+	testtool.Long(t)
+	t4 := api.Machine{Kind: "cuda Tesla T4", Accelerators: api.Accelerators{Count: 1, Memory: 14e9, NominalMemory: 16e9, HostCores: 4}}
+	lost := api.Machine{Kind: "cuda NVIDIA H100", State: api.StateLost, Accelerators: api.Accelerators{Count: 8}}
+
+	warnings := ClusterWarnings(llama8B.plan(t), []api.Machine{lost, {Kind: "cpu amd64"}, t4, t4})
+	checkWarns(t, warnings, "on 2 machines with 1 x cuda Tesla T4")
+	checkWarns(t, warnings, "with load_in_4bit: true it fits")
+}
+
+func TestALargeFullJobFitsEightH100s(t *testing.T) {
+	testtool.Long(t)
+	large := llama8B
+	large.records = 100_000
+
+	j, err := newSetup(large.plan(t, "method=full"), machinesOf(t, 1, "8xH100", 128))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if p := j.memoryPlan.Predict(); p.Offloaded() > 0 || p.Node.Host() > 160e9 {
+		t.Errorf("the job offloads %d bytes, and needs %d on the host", p.Offloaded(), p.Node.Host())
+	}
+}
+
+func checkWarns(t *testing.T, warnings []string, want string) {
+	t.Helper()
+	if !strings.Contains(strings.Join(warnings, "\n"), want) {
+		t.Errorf("the warnings are %q, want %q", warnings, want)
 	}
 }

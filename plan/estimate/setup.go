@@ -18,7 +18,7 @@ import (
 // setup combines a job with the machines that it would run on.
 type setup struct {
 	steptime.Machines
-	hasBF16    bool // whether the devices have hardware for bfloat16
+	backend    backend.Choice
 	plan       *plan.Plan
 	memoryPlan memory.Plan       // has the settings, which may differ from the plan's
 	costs      map[int]cost.Lane // nil if only the memory can be predicted
@@ -35,22 +35,29 @@ func newSetup(p *plan.Plan, m steptime.Machines) (setup, error) {
 	const defaultCoresPerDevice = 12
 	m.Cores = cmp.Or(m.Cores, defaultCoresPerDevice*m.Devices)
 
-	planned := memory.NewPlan(p.Spec, p.Base)
-	planned.Nodes = m.Count
-	planned.Kind = m.Device.Kind
-	planned.Devices = m.Devices
-	planned.DeviceMemory = int64(backend.UsableMemory(m.Device.Memory))
-	if p.CheckWeights() != nil {
-		planned.ReinitWeights = true // Take the tensors from config.json.
+	c := backend.Choice{
+		Kind:          m.Device.Kind,
+		Device:        m.Device.Name,
+		Memory:        int64(backend.UsableMemory(m.Device.Memory)),
+		NominalMemory: int64(m.Device.Memory),
 	}
-
-	planned, err := planned.OnBackend()
+	planned, err := memoryPlanOn(p, m, c)
 	if err != nil {
 		return setup{}, err
 	}
 
-	hasBF16 := backend.Choice{Kind: m.Device.Kind, Device: m.Device.Name}.HasBF16()
-	return setup{Machines: m, hasBF16: hasBF16, plan: p, memoryPlan: planned}.withCosts()
+	return setup{Machines: m, backend: c, plan: p, memoryPlan: planned}.withCosts()
+}
+
+// memoryPlanOn returns a job's memory plan for machines whose devices are those of the backend c.
+func memoryPlanOn(p *plan.Plan, m steptime.Machines, c backend.Choice) (memory.Plan, error) {
+	planned := memory.NewPlan(p.Spec, p.Base)
+	planned.Nodes = m.Count
+	planned.Devices = m.Devices
+	if p.CheckWeights() != nil {
+		planned.ReinitWeights = true // Take the tensors from config.json.
+	}
+	return planned.On(c, p.DeviceSettings)
 }
 
 // checkHasStepTime returns an error if the time of a job's steps cannot be estimated.

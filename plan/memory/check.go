@@ -107,15 +107,26 @@ func (j Plan) Fit(hostBytes int64) (Plan, error) {
 }
 
 func (j Plan) withCheckpointing() (_ Plan, err error) {
-	j.GradientCheckpointing = true
+	j.DeviceDefaults.GradientCheckpointingFrom = job.AllLengths
 	j.Base.Memory, err = model.MemoryOn(j.Kind, j.Settings)
 	return j, err
 }
 
-// ForNodes returns the prediction that a job carries to its nodes, by which each decides on gradient checkpointing.
-func (j Plan) ForNodes() job.NodeMemory {
-	if j.GradientCheckpointing || j.KeepsActivations {
-		return job.NodeMemory{}
+// ForNodes returns the predictions that a job carries to its nodes. By these, a node on the CPU decides on gradient checkpointing,
+// and a node on a GPU sizes its memory pool. If j.Kind is set, only the prediction for that kind is made.
+func (j Plan) ForNodes() (m job.NodeMemory) {
+	if j.Kind == "" || j.Kind == backend.CPU {
+		m.CPUWithoutCheckpointing = j.cpuWithoutCheckpointing()
+	}
+	if j.Kind == "" || j.Kind == backend.CUDA {
+		m.GPUPool = j.gpuPool()
+	}
+	return m
+}
+
+func (j Plan) cpuWithoutCheckpointing() int64 {
+	if j.GradientCheckpointing != nil {
+		return 0
 	}
 
 	j.Kind = backend.CPU
@@ -123,7 +134,19 @@ func (j Plan) ForNodes() job.NodeMemory {
 	all, _ := j.Predict().Host()
 
 	nodes := int64(j.Processes())
-	return job.NodeMemory{CPUWithoutCheckpointing: (all + nodes - 1) / nodes}
+	return (all + nodes - 1) / nodes
+}
+
+// gpuPool returns twice the predicted need of a GPU, plus a margin.
+func (j Plan) gpuPool() int64 {
+	const margin = 2_000_000_000
+
+	j.Kind = backend.CUDA
+	j, err := j.OnBackend()
+	if err != nil {
+		return 0 // A GPU cannot train the job, and its node reports the reason.
+	}
+	return 2*j.Predict().Lost.Device() + margin
 }
 
 // exceeds returns an error if the processes need more than hostBytes of memory. It returns nil if hostBytes is 0 (unknown).
@@ -162,9 +185,7 @@ func (j Plan) LowerBound() job.NodeMemory {
 	items := onCPU.nodeMemory(nodes)
 	m.CPU = (items.Host() + items.Device()) * 2 / 3
 
-	onGPU := j
-	onGPU.Kind = backend.CUDA
-	onGPU, err := onGPU.OnBackend()
+	onGPU, err := j.On(backend.Choice{Kind: backend.CUDA}, nil)
 	if err != nil {
 		return m // A GPU cannot train the job. Its bounds stay 0, and the nodes report the reason.
 	}

@@ -15,7 +15,6 @@ import (
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/devicequant"
-	"carillon/plan"
 	"carillon/train"
 )
 
@@ -158,11 +157,7 @@ func (j Plan) gradientBytes(lanes int64) (host, device int64) {
 		return host, device
 	}
 
-	laneBuckets := lanes * m.Bucket
-	if j.BF16 {
-		laneBuckets /= 2
-	}
-	device += laneBuckets
+	device += lanes * m.LaneBucket
 
 	if m.Buckets.Count() > 1 {
 		// The previous bucket's quantized sum also stays on the device while it is being copied to the host.
@@ -216,7 +211,7 @@ func (j Plan) ProgramBytes() int64 {
 
 // bf16Weights returns the memory of the host's bfloat16 copy of the trained weights.
 func (j Plan) bf16Weights() int64 {
-	if j.BF16 {
+	if j.DeviceSettings().BF16 {
 		return 2 * int64(j.Base.TrainableSize)
 	}
 	return 0
@@ -287,7 +282,7 @@ func (j Plan) sumBits() (partial, finished int64) {
 
 func (j Plan) activationsHint() string {
 	hint := "a smaller micro_batch_size or sequence_len"
-	if !j.GradientCheckpointing {
+	if j.DeviceSettings().GradientCheckpointingFrom == 0 {
 		hint += ", or gradient_checkpointing: true"
 	}
 	return hint
@@ -312,9 +307,6 @@ type Plan struct {
 	Devices      int    // devices per node; 0 means 1
 	DeviceMemory int64  // the bytes of each device that a node may use; 0 if unknown
 	Threads      int    // CPU threads per node, each of which runs one lane at a time; 0 means 1
-
-	// KeepsActivations means that Fit may not turn on gradient checkpointing, because the recipe turns it off.
-	KeepsActivations bool
 }
 
 // NewPlan returns the memory plan of a job. The caller adds what it knows about the machine.
@@ -327,13 +319,6 @@ func NewPlan(spec job.Spec, base model.Facts) Plan {
 		MinNodes:  spec.MinNodes,
 		Base:      base,
 	}
-}
-
-// Of returns the memory plan of a planned job.
-func Of(p *plan.Plan) Plan {
-	j := NewPlan(p.Spec, p.Base)
-	j.KeepsActivations = p.Recipe.Has("gradient_checkpointing") && !p.Spec.GradientCheckpointing
-	return j
 }
 
 // Prediction is the predicted memory of a job on one machine. It also covers the loss of two nodes, after which
@@ -403,10 +388,22 @@ func (p Prediction) nodeHostBytes(n Node) int64 {
 	return n.Host() + n.Device()
 }
 
+// On returns the plan for nodes with a backend. recorded is as for model.Settings.ForBackend. It returns an error if the backend
+// cannot train the job.
+func (j Plan) On(c backend.Choice, recorded *job.DeviceSettings) (_ Plan, err error) {
+	j.Kind = c.Kind
+	j.DeviceMemory = c.Memory
+
+	if j.Settings, err = j.ForBackend(c, recorded); err != nil {
+		return j, job.BadInput(err)
+	}
+	return j.OnBackend()
+}
+
 // OnBackend returns the plan with the model's memory estimates recomputed for the backend in j.Kind, such as CUDA. It
 // returns an error if that backend cannot train the job.
 func (j Plan) OnBackend() (_ Plan, err error) {
-	if backend.IsDevice(j.Kind) || j.BF16 {
+	if backend.IsDevice(j.Kind) || j.DeviceSettings().BF16 {
 		j.Base.Memory, err = model.MemoryOn(j.Kind, j.Settings)
 	}
 	return j, job.BadInput(err)

@@ -143,7 +143,7 @@ func TestTooLargeJobIsRefusedWithAHint(t *testing.T) {
 		"long rows, checkpointed": {
 			func(p *memory.Plan) {
 				p.Base.Memory.Activations = 40 * gb
-				p.GradientCheckpointing = true
+				p.GradientCheckpointing = new(true)
 			}, 20 * gb,
 			[]string{"use a smaller micro_batch_size or sequence_len"},
 		},
@@ -290,7 +290,7 @@ func TestActivationsAreComputedAgainIfTheJobFitsThen(t *testing.T) {
 
 	// A cluster gives the job to machines on which it fits only with gradient checkpointing, unless the recipe forbids that.
 	forbidden := plan
-	forbidden.KeepsActivations = true
+	forbidden.GradientCheckpointing = new(false)
 	if free, fixed := plan.LowerBound(), forbidden.LowerBound(); free.CPU >= fixed.CPU || fixed.NeedsCheckpointing(1, 1) {
 		t.Errorf("the job needs %+v, and %+v without gradient checkpointing", free, fixed)
 	}
@@ -309,8 +309,8 @@ func TestActivationsAreComputedAgainIfTheJobFitsThen(t *testing.T) {
 		plan.Kind = tt.kind
 		got, err := plan.Fit(tt.have)
 		var tooLarge *memory.TooLargeError
-		if got.GradientCheckpointing != tt.again || errors.As(err, &tooLarge) != tt.tooLarge {
-			t.Errorf("%s: computed again: %v, %v", name, got.GradientCheckpointing, err)
+		if (got.DeviceSettings().GradientCheckpointingFrom > 0) != tt.again || errors.As(err, &tooLarge) != tt.tooLarge {
+			t.Errorf("%s: computed again: %v, %v", name, got.DeviceSettings(), err)
 		}
 
 		keeping, _ := plan.Predict().Host()

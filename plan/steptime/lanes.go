@@ -32,7 +32,7 @@ func (r rates) place(j Job, lanes []lane) (devices [][]lane) {
 
 		for i, number := range ofMachine {
 			device := slices.Index(seconds, slices.Min(seconds)) // the next device that is free
-			if j.keepsLanesOpen() {
+			if j.Memory.KeepsLanesOpen() {
 				device = snake(i, len(placed))
 			}
 

@@ -23,7 +23,7 @@ func (r rates) offloading(j Job, lanes []lane) (o offloading) {
 	}
 
 	atOnce := 1
-	if j.keepsLanesOpen() {
+	if j.Memory.KeepsLanesOpen() {
 		atOnce = len(lanes)
 	}
 

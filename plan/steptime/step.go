@@ -28,9 +28,6 @@ type Job struct {
 
 func (j Job) lanes() int { return len(j.Steps[0]) }
 
-// keepsLanesOpen reports whether all lanes of a step are on their devices at once, as in package engine.
-func (j Job) keepsLanesOpen() bool { return j.Memory.Quantizes || j.Memory.Buckets.Count() > 1 }
-
 // A Resource is something that a step may wait for, and the seconds for which it is busy.
 type Resource struct {
 	Name    string

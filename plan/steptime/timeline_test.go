@@ -143,7 +143,7 @@ func TestTheOverlapChangesNoBit(t *testing.T) {
 	defer model.UseSmallBuckets()()
 
 	spec := specOf(t, setting{lanes: 2}, `"vocab_size": 4096, "num_hidden_layers": 2`)
-	spec.BF16 = true
+	spec.BF16 = new(true)
 
 	_, _, behind := run(t, spec, setting{machines: 1, copy: 1, update: 100})
 	_, _, after := run(t, spec, setting{machines: 2, copy: 100})
@@ -336,7 +336,7 @@ func newNode(t *testing.T, process *nettest.Process, host *backend.Backend, spec
 	check(t, err)
 
 	convert := set.Model.Convert
-	if spec.BF16 && convert == nil {
+	if model.SettingsOf(spec).DeviceSettings().BF16 && convert == nil {
 		t.Fatal("no matrix is large enough to be kept in bfloat16")
 	}
 	set.Model.Convert = func(from, to int) {

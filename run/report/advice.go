@@ -58,8 +58,10 @@ func (t Training) Advise() *run.Advice {
 			set = append(set, "pooling=")
 		}
 		return try("Try a method that trains the model itself", set...)
+	case t.wasTooShort() && t.Steps >= t.advisedSteps():
+		return try("Try more examples: with more epochs, the model may only memorize these")
 	case t.wasTooShort():
-		return try("Try more steps", fmt.Sprint("max_steps=", recipe.MinSteps))
+		return try("Try more steps", fmt.Sprint("max_steps=", t.advisedSteps()))
 	}
 	return try("Try another learning rate", fmt.Sprintf("learning_rate=%.2g", t.otherRate()))
 }
@@ -157,8 +159,21 @@ func (t Training) wasTooShort() bool {
 	return t.Steps < fewSteps || (hasUsualRate && t.Steps < recipe.MinSteps)
 }
 
+// advisedSteps returns the steps for a run that was too short. A model that can memorize its examples is not advised to go beyond
+// the usual epochs, unless its recipe or the default has done so already.
+func (t Training) advisedSteps() uint64 {
+	usual := t.Spec.Batching
+	usual.MaxSteps = 0
+	usual.NumEpochs = t.Spec.TaskType.Defaults().MinEpochs
+
+	if t.Examples == nil || !recipe.CanMemorize(t.Spec) || t.Spec.NumEpochs > usual.NumEpochs {
+		return recipe.MinSteps
+	}
+	return min(recipe.MinSteps, usual.TotalSteps(t.Examples.Train))
+}
+
 func (t Training) defaultRate() float64 {
-	return recipe.LearningRate(t.Spec.Tuning, t.Spec.TaskType, t.Width)
+	return recipe.DefaultRate(t.Spec, t.Width)
 }
 
 func (t Training) rateIsFarTooLow() bool { return t.Spec.LearningRate < t.defaultRate()/2 }

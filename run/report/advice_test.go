@@ -144,3 +144,17 @@ func TestACollapseIsToldFromOverconfidence(t *testing.T) {
 		}
 	}
 }
+
+func TestADecoderIsNotToldToMemorize(t *testing.T) {
+	for steps, want := range map[uint64]string{5: "max_steps=15", 15: ""} {
+		scores := judged(answered([2][2]int{{5, 5}, {5, 5}}), metrics.NoBetter)
+		training := Training{Record: run.Record{Steps: steps, Examples: &run.Examples{Train: 40}, Scores: scores}}
+		training.Spec.Datasets = []job.Dataset{{}}
+		training.Spec.TaskType = tasks.CausalLM
+		training.Spec.Batching = job.Batching{Lanes: 8, MicroBatchSize: 1}
+
+		if advice := training.Advise(); advice == nil || strings.Join(advice.Set, " ") != want {
+			t.Errorf("after %d steps: advice %+v, want the setting %q", steps, advice, want)
+		}
+	}
+}

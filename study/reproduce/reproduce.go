@@ -149,6 +149,7 @@ func (x *reproduction) makePlan(ctx context.Context) error {
 		return ctx.Err()
 	}
 	if err == nil {
+		x.plan.DeviceSettings = x.run.Origin.DeviceSettings
 		return nil
 	}
 

@@ -119,14 +119,15 @@ func (r *run) load(t *target, words []string) (err error) {
 // float32 matmul in a bf16 job.
 func (r *run) check() error {
 	// Qwen3.5 is exempt, because its linear attention (the gated delta rule) is always computed in float32.
-	wantsOnlyBF16 := r.spec.BF16 && filepath.Base(r.spec.BaseModel) != "qwen3_5"
+	bf16 := model.SettingsOf(r.spec).DeviceSettings().BF16
+	wantsOnlyBF16 := bf16 && filepath.Base(r.spec.BaseModel) != "qwen3_5"
 
 	switch c := r.device.cost; {
 	case c.loops > 0:
 		return fmt.Errorf("%d loops have run, for each of whose turns the device waits; want none", c.loops)
 	case wantsOnlyBF16 && c.float32Matmuls > 0:
 		return fmt.Errorf("%d float32 matmuls have run; want none with bf16", c.float32Matmuls)
-	case !r.spec.BF16 && c.float32Matmuls == 0:
+	case !bf16 && c.float32Matmuls == 0:
 		return errors.New("no float32 matmul was found in a job without bf16; so the check for them is broken")
 	}
 	return nil

@@ -120,13 +120,16 @@ func (j tinyJob) with(set ...string) tinyJob {
 // tryToTrain runs carillon train with further flags. It returns the run's directory, and the command's output and error.
 func (m machine) tryToTrain(j tinyJob, flags ...string) (dir, output string, err error) {
 	dir = filepath.Join(m.t.TempDir(), "run")
+	output, err = m.carillon(append(m.trainArgs(j, dir), flags...)...)
+	return dir, output, err
+}
+
+func (m machine) trainArgs(j tinyJob, dir string) []string {
 	args := []string{"train", j.recipe, "--backend", m.backend, "--out", dir, "--spot", "off"}
 	for _, change := range j.set {
 		args = append(args, "--set", change)
 	}
-
-	output, err = m.carillon(append(args, flags...)...)
-	return dir, output, err
+	return args
 }
 
 // outcome is a finished run. Its Digest is that of the last step.
@@ -142,6 +145,18 @@ type outcome struct {
 func (m machine) train(j tinyJob, flags ...string) outcome {
 	m.t.Helper()
 	dir, output, err := m.tryToTrain(j, flags...)
+	return m.outcomeOf(dir, output, err)
+}
+
+// resume continues a stopped run, which must succeed.
+func (m machine) resume(dir string, flags ...string) outcome {
+	m.t.Helper()
+	output, err := m.carillon(append([]string{"train", dir, "--resume", "--backend", m.backend, "--spot", "off"}, flags...)...)
+	return m.outcomeOf(dir, output, err)
+}
+
+func (m machine) outcomeOf(dir, output string, err error) outcome {
+	m.t.Helper()
 	log, _ := os.ReadFile(filepath.Join(dir, run.LogDir, "n1.log")) // A fitted classifier has no node, and so no log.
 	if err != nil {
 		m.t.Fatalf("train on %s: %v\n%s\nThe log of n1:\n%s", m.backend, err, output, log)

@@ -34,9 +34,11 @@ func predictMemory(t *testing.T, j tinyJob) (least, all int64) {
 	p, err := carillon.NewPlan(t.Context(), carillon.Env{Offline: true}, recipe)
 	check(t, err)
 
-	plan := memory.NewPlan(p.Spec, p.Base)
-	plan.Kind = backend.CUDA
-	plan, err = plan.OnBackend()
+	gpu := backend.Choice{Kind: backend.CUDA}
+	if !emulated {
+		gpu.Device = realGPUs[0].name
+	}
+	plan, err := memory.NewPlan(p.Spec, p.Base).On(gpu, nil)
 	check(t, err)
 
 	prediction := plan.Predict()

@@ -21,9 +21,10 @@ import (
 )
 
 // The job's node shares the GPU with the server, which has used it before and uses it again.
-func TestServeIsNearTheCPU(t *testing.T) {
+func TestServeIsNearTheHost(t *testing.T) {
 	notInShort(t)
 	begin(t)
+	needBF16(t) // The job uses bf16 by default, as it does on the fake GPU.
 	base := writeBase(t, llama)
 	records := writeRecords(t, records[tasks.CausalLM])
 
@@ -39,14 +40,14 @@ func TestServeIsNearTheCPU(t *testing.T) {
 		return r
 	}
 
-	want := use(onHost(t, backend.CPU))
+	want := use(onHost(t, backend.FakeGPU))
 	got := use(newMachine(t, "l4"))
 
 	if got.base.Text != want.base.Text || got.tuned.Text != want.tuned.Text {
 		t.Errorf("the texts are %q and %q, want %q and %q", got.base.Text, got.tuned.Text, want.base.Text, want.tuned.Text)
 	}
 	checkNear(t, "the base model's log-probabilities", got.base.Logprobs.Tokens, want.base.Logprobs.Tokens, float32Tolerance)
-	checkNear(t, "the tuned model's log-probabilities", got.tuned.Logprobs.Tokens, want.tuned.Logprobs.Tokens, float32Tolerance)
+	checkNear(t, "the tuned model's log-probabilities", got.tuned.Logprobs.Tokens, want.tuned.Logprobs.Tokens, bf16Tolerance)
 	checkNear(t, "the embedding", got.embedding, want.embedding, float32Tolerance)
 }
 

@@ -187,7 +187,7 @@ func TestTrainingIsNearTheHosts(t *testing.T) {
 				tolerance = bf16Tolerance
 			}
 
-			j := newJob(t, c.config, c.task, "method="+c.method).with(smooth...).with(set...)
+			j := newJob(t, c.config, c.task, "method="+c.method, "bf16=false").with(smooth...).with(set...)
 			if c.record != "" {
 				j = j.with(fmt.Sprintf(`datasets=[{"path": %q}]`, writeRecords(t, c.record)))
 			}

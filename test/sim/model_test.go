@@ -60,7 +60,7 @@ func newModel(n *nodeProcess, spec job.Spec) *node.Model {
 		m.Width = 2
 		model.BatchLoss = &engine.BatchLoss{Width: m.Width, Compute: batchLoss}
 	}
-	if spec.BF16 {
+	if spec.BF16 != nil {
 		model.QuantizesOnDevice = true
 		model.StreamsWeights = true
 		model.Convert = m.convert
@@ -100,7 +100,7 @@ func (m *toy) before(call enginetest.Call) error {
 		}
 
 		// With bf16, the update is still writing the weights.
-		if !m.spec.BF16 {
+		if m.spec.BF16 == nil {
 			m.maybeFlipABit()
 		}
 

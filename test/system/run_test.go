@@ -77,7 +77,7 @@ func recipeOf(s job.Spec) recipe.Recipe {
 		"sequence_len=2", "max_target_length=2", "kl_texts=2", "class_weights=1", "val_set_size=0", "eval_steps=0", "max_loss_increase=0",
 		"warmup_ratio=0",
 	}
-	if s.GradientCheckpointing {
+	if s.GradientCheckpointing != nil && *s.GradientCheckpointing {
 		keys = append(keys, "gradient_checkpointing=true")
 	}
 	written, _ := recipe.Recipe{}.With(keys...)

@@ -25,7 +25,7 @@ func TestSameBitsOnXLA(t *testing.T) {
 	set := append([]string{"compression=q16", "max_nodes=4"}, long...)
 	one := newRun(t, spec(t, set...), 1, "")
 	one.Backend = backend.CPU
-	one.Spec.GradientCheckpointing = true
+	one.Spec.GradientCheckpointing = new(true)
 	_, want := one.runToEnd(t)
 
 	c := startCluster(t)

@@ -225,6 +225,11 @@ func describeResult(cmd *cobra.Command, r *carillon.Run, store string) string {
 	}
 
 	for i, a := range r.AllAdvice() {
+		if len(a.Set) == 0 && a.Command == nil {
+			lines = append(lines, a.Text)
+			continue
+		}
+
 		command := againCommand(cmd, r, store, fmt.Sprint("-", 2+i), a.Set)
 		if a.Command != nil {
 			command = cmd.Root().Name() + " " + shellescape.QuoteCommand(a.Command)

@@ -1,0 +1,66 @@
+package model
+
+import (
+	"slices"
+
+	"carillon/backend"
+	"carillon/backend/offload"
+	"carillon/job"
+)
+
+// DeviceSettings returns the precision and the gradient checkpointing that a session uses: the recipe's, or else s.DeviceDefaults.
+func (s Settings) DeviceSettings() job.DeviceSettings {
+	d := s.DeviceDefaults
+
+	d.BF16 = d.BF16 || s.FlashAttention
+	if s.BF16 != nil {
+		d.BF16 = *s.BF16
+	}
+
+	switch {
+	case s.GradientCheckpointing == nil:
+	case *s.GradientCheckpointing:
+		d.GradientCheckpointingFrom = job.AllLengths
+	default:
+		d.GradientCheckpointingFrom = 0
+	}
+	return d
+}
+
+// ForBackend returns the settings with the DeviceDefaults for a backend. A job that already has recorded settings keeps them on every
+// device that supports them; recorded is nil for a new job. The error says why the backend cannot train the job.
+//
+// The result can change bits, so it depends only on the job and on the kind of device, and never on the number of devices or on
+// their free memory. On the host, it is float32 without gradient checkpointing.
+func (s Settings) ForBackend(c backend.Choice, recorded *job.DeviceSettings) (_ Settings, err error) {
+	if recorded != nil && backend.IsDevice(c.Kind) && (c.HasBF16() || !recorded.BF16) {
+		s.DeviceDefaults = *recorded
+		return s, nil
+	}
+
+	s.DeviceDefaults = job.DeviceSettings{BF16: c.HasBF16() && !s.Mixed}
+	if s.GradientCheckpointing == nil && c.NominalMemory > 0 {
+		usable := int64(backend.UsableMemory(float64(c.NominalMemory)))
+		s.DeviceDefaults.GradientCheckpointingFrom, err = s.shortestOffloadedLength(c.Kind, offload.Budget(usable))
+	}
+	return s, err
+}
+
+// shortestOffloadedLength returns the padded length from which a step on one device needs more than budget bytes, job.AllLengths if
+// every length does, or 0 if none does. With bf16, recomputing a layer's activations is faster than copying them to the host and
+// back. In float32 it can be a little slower, but the host then needs no memory for them.
+func (s Settings) shortestOffloadedLength(kind string, budget int64) (shortest int, _ error) {
+	_, err := inspectWith(s, kind, func(session *Session) error {
+		for _, length := range slices.Backward(slices.Sorted(slices.Values(s.Passes().Lengths))) {
+			m, err := session.memoryAt(s, length)
+			if err != nil || m.onOneDevice(s) <= budget {
+				return err
+			}
+			shortest = length
+		}
+
+		shortest = job.AllLengths
+		return nil
+	})
+	return shortest, err
+}

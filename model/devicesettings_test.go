@@ -1,0 +1,59 @@
+package model
+
+import (
+	"testing"
+
+	"carillon/backend"
+	"carillon/job"
+)
+
+func TestUnsetKeysFollowTheKindOfDevice(t *testing.T) {
+	base := Settings{
+		Model:        job.Model{BaseModel: "testdata/llama"},
+		Tokenization: job.Tokenization{SequenceLen: 32},
+		Tuning:       job.Tuning{Method: "full"},
+		Batching:     job.Batching{Lanes: 2, MicroBatchSize: 16, LengthBuckets: []int{4, 32}},
+	}
+
+	// Only half of so small a device is usable, so this size holds the short rows with a margin.
+	short := base
+	short.LengthBuckets = []int{4}
+	m, err := MemoryOn(backend.CUDA, short)
+	check(t, err)
+	small := 3 * m.onOneDevice(short)
+
+	gpu := func(name string, bytes int64) backend.Choice {
+		return backend.Choice{Kind: backend.CUDA, Device: name, NominalMemory: bytes, Memory: 1} // Nothing is free.
+	}
+	l4 := gpu("NVIDIA L4", 24e9)
+	cpu := backend.Choice{Kind: backend.CPU}
+	recorded := &job.DeviceSettings{BF16: true, GradientCheckpointingFrom: 32}
+
+	for name, tt := range map[string]struct {
+		on                  backend.Choice
+		bf16, checkpointing *bool
+		mixed               bool
+		recorded            *job.DeviceSettings
+		want                string
+	}{
+		"CPU":                {on: cpu, want: "float32"},
+		"L4":                 {on: l4, want: "bf16"},
+		"T4":                 {on: gpu("Tesla T4", 16e9), want: "float32"},
+		"mixed":              {on: l4, mixed: true, want: "float32"},
+		"short rows fit":     {on: gpu("Tesla T4", small), want: "float32, gradient checkpointing from 32 tokens"},
+		"nothing fits":       {on: gpu("NVIDIA L4", 100), want: "bf16, gradient checkpointing"},
+		"the recipe says no": {on: gpu("NVIDIA L4", 100), bf16: new(false), checkpointing: new(false), want: "float32"},
+		"resumed as mixed":   {on: l4, mixed: true, recorded: recorded, want: recorded.String()},
+		"resumed on a CPU":   {on: cpu, mixed: true, recorded: recorded, want: "float32"},
+	} {
+		s := base
+		s.BF16 = tt.bf16
+		s.GradientCheckpointing = tt.checkpointing
+		s.Mixed = tt.mixed
+
+		s, err := s.ForBackend(tt.on, tt.recorded)
+		if got := s.DeviceSettings().String(); got != tt.want || err != nil {
+			t.Errorf("%s: %q, %v; want %q", name, got, err, tt.want)
+		}
+	}
+}
