@@ -10,11 +10,16 @@ import statistics
 import sys
 from typing import Callable
 
+from huggingface_hub import snapshot_download
+from safetensors.numpy import load_file, save_file
+from tokenizers import Tokenizer
+
 import tasks
 from runs import Carillon, Results, read_records, write_records
 
 CHAT_MODEL = dict(base_model=tasks.SMOLLM2, chat_template="chatml", method="lora")
-SMALL_DECODER = dict(base_model="../distilgpt2", num_epochs=1, val_set_size=0)
+SENTENCE_LEN = 12
+SMALL_DECODER = dict(base_model="../distilgpt2", sequence_len=SENTENCE_LEN, num_epochs=1, val_set_size=0)
 
 
 def split(records, train, test):
@@ -23,11 +28,16 @@ def split(records, train, test):
     return records[test:test + train], records[:test]
 
 
+def distilgpt2():
+    return pathlib.Path(snapshot_download("distilbert/distilgpt2", allow_patterns=["config.json", "tokenizer.json", "model.safetensors"]))
+
+
 def sentences(data, count):
-    """Questions and comments of up to twelve words. They are short so that a CPU can train on enough of them."""
-    parts = (part or [] for name in ("banking77", "trec", "goemotions") for part in tasks.TASKS[name].read(data))
-    texts = sorted({r["text"].strip() for part in parts for r in part if len(r["text"].split()) <= 12})
-    return split([{"text": text} for text in texts], count, 800)
+    """Questions, comments and captions that fit SENTENCE_LEN with their EOS. They are short so that a CPU can train on enough of them."""
+    tokenizer = Tokenizer.from_file(str(distilgpt2() / "tokenizer.json"))
+    parts = (part or [] for name in ("banking77", "trec", "goemotions", "stsb") for part in tasks.TASKS[name].read(data))
+    texts = sorted({r["text"].strip() for part in parts for r in part})
+    return split([{"text": text} for text in texts if len(tokenizer.encode(text)) < SENTENCE_LEN], count, 800)
 
 
 def chats(data, count):
@@ -92,11 +102,7 @@ COMPARISONS = {
 
 def write_small_decoder(data, directory):
     """Writes DistilGPT2 without the tokens that the sentences do not need, which saves a third of the time."""
-    from huggingface_hub import snapshot_download
-    from safetensors.numpy import load_file, save_file
-    from tokenizers import Tokenizer
-
-    source = pathlib.Path(snapshot_download("distilbert/distilgpt2", allow_patterns=["config.json", "tokenizer.json", "model.safetensors"]))
+    source = distilgpt2()
     config, tokenizer = (json.loads((source / name).read_text()) for name in ("config.json", "tokenizer.json"))
     bpe, (end,) = tokenizer["model"], tokenizer["added_tokens"]
 
