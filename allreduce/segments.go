@@ -41,6 +41,9 @@ func segmentCount(present, ranks int) int {
 	return min(rounds*Channels, withSmallestPieces)
 }
 
+// ChannelsFor returns how many channels Sum uses at most, for a vector of the given length.
+func ChannelsFor(values, ranks int) int { return min(Channels, segmentCount(Blocks(values), ranks)) }
+
 // segment is a range of a vector's blocks that is all-reduced separately. It wraps a Mesh, and tags each hop with
 // the segment's number.
 type segment struct {

@@ -104,7 +104,7 @@ func (l *lane) backward(ctx context.Context, bucket int) error {
 			return err
 		}
 
-		l.gradient.Reset(m.Buckets.Size(bucket), m.Buckets.largest())
+		l.gradient.Reset(m.Buckets.Size(bucket), m.Buckets.Largest())
 		err = p.Backward(l.gradient)
 		l.exps = l.gradient.Exponents()
 		return err

@@ -36,8 +36,8 @@ func (b Buckets) Count() int { return len(b) - 1 }
 // Size returns the number of parameters in a bucket.
 func (b Buckets) Size(bucket int) int { return b[bucket+1] - b[bucket] }
 
-// largest returns the number of parameters in the largest bucket.
-func (b Buckets) largest() (size int) {
+// Largest returns the number of parameters in the largest bucket.
+func (b Buckets) Largest() (size int) {
 	for bucket := range b.Count() {
 		size = max(size, b.Size(bucket))
 	}

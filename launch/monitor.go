@@ -10,6 +10,7 @@ import (
 
 	"carillon/cluster/api"
 	"carillon/cluster/client"
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/run"
 	"carillon/train"
@@ -43,8 +44,6 @@ const (
 	localInterval = 100 * time.Millisecond
 	// remoteInterval is the time between requests for the status of a cluster's job.
 	remoteInterval = 500 * time.Millisecond
-	// statusTimeout limits one request for the status.
-	statusTimeout = time.Second
 	// leaderTimeout is how long the coordinators may be without a leader.
 	leaderTimeout = time.Minute
 )
@@ -97,10 +96,30 @@ func (mon *monitor) poll(ctx context.Context) (ended bool, err error) {
 		return false, err
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	began := time.Now()
-	s, err := mon.client.Status(ctx, mon.run.Job)
+
+	var s api.Status
+	answered := make(chan error, 1)
+	go func() {
+		var err error
+		s, err = mon.client.Status(ctx, mon.run.Job)
+		answered <- err
+	}()
+
+	// The answer may need a coordinator that has died, so the processes are supervised in the meantime.
+	for isWaiting := true; isWaiting; {
+		select {
+		case err = <-answered:
+			isWaiting = false
+		case <-time.After(remoteInterval):
+			if err := mon.supervise(mon.status); err != nil {
+				return false, err
+			}
+		}
+	}
+
 	mon.noteAnswer(err == nil, mon.interval+time.Since(began))
 	if errors.Is(err, api.ErrNoJob) {
 		return false, err
@@ -126,7 +145,7 @@ func (mon *monitor) noteAnswer(answered bool, took time.Duration) {
 		mon.unanswered = 0
 		return
 	}
-	mon.unanswered += min(took, 2*statusTimeout)
+	mon.unanswered += min(took, 2*timeouts.Network)
 }
 
 // stopWithContext asks the leader to stop the job once ctx ends. Calling cleanup cancels this. The request runs in
@@ -158,9 +177,7 @@ func (mon *monitor) stopWithContext(ctx context.Context) (cleanup func()) {
 func (mon *monitor) requestStop(ctx context.Context, reason string) bool {
 	tick := time.Tick(localInterval)
 	for ctx.Err() == nil {
-		limited, cancel := context.WithTimeout(ctx, statusTimeout)
-		err := mon.client.Stop(limited, api.StopRequest{Job: mon.run.Job, Reason: reason})
-		cancel()
+		err := mon.client.Stop(ctx, api.StopRequest{Job: mon.run.Job, Reason: reason})
 		if err == nil {
 			return true
 		}

@@ -183,6 +183,8 @@ func (p finishedPass) Backward(g *allreduce.Gradient) error {
 
 func (m *member) ReadBack(name string) ([]float32, error) { return m.session.ReadBack(name) }
 
+func (m *member) Addr() string { return "" }
+
 // Form returns this node's mesh.
 func (m *member) Form(context.Context, roster.Roster, func(job.NodeID, error)) (train.Mesh, error) {
 	return mesh{m.group.Mesh(m.rank)}, nil
@@ -191,9 +193,11 @@ func (m *member) Form(context.Context, roster.Roster, func(job.NodeID, error)) (
 // mesh is a link without connections: there is nothing to open or close.
 type mesh struct{ allreduce.Mesh }
 
-func (mesh) Begin(uint64, uint32) {}
-func (mesh) BytesSent() uint64    { return 0 }
-func (mesh) Close()               {}
+func (mesh) Begin(uint64, uint32)               {}
+func (mesh) BytesSent() uint64                  { return 0 }
+func (mesh) Connect(context.Context, int) error { return nil }
+func (mesh) Received(int) uint64                { return 0 }
+func (mesh) Close()                             {}
 
 // Request calls the other node's handler.
 func (m *member) Request(_ context.Context, to roster.Member, verb string, payload []byte) ([]byte, error) {

@@ -3,38 +3,29 @@ package train
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
 	"time"
 
+	"carillon/internal/timeouts"
 	"carillon/internal/wait"
 	"carillon/job"
 	"carillon/train/roster"
 )
 
-const (
-	// followTimeout is how long a joining node waits for the members to answer its handshake. It is short, because
-	// the members keep training, and the node would fall behind while it waited for one that is silent.
-	followTimeout = time.Second
-	// retryDelay is how long a node waits after errTooSlow before it fetches the state again.
-	retryDelay = time.Minute
-)
+// retryDelay is how long a node waits after errTooSlow before it fetches the state again.
+const retryDelay = time.Minute
 
-var (
-	// ErrUnreachable means that this node can reach no member of the roster that it should
-	// join. Run's error wraps it. The other nodes are not affected.
-	ErrUnreachable = errors.New("no other node can be reached")
-	// errTooSlow says that the state changed faster than this node received it.
-	errTooSlow = errors.New("the job changes its state faster than this machine receives it")
-)
+// errTooSlow says that the state changed faster than this node received it.
+var errTooSlow = errors.New("the job changes its state faster than this machine receives it")
 
 // Following is the report of a node that is not a member, but keeps up with the members' steps,
 // so that it can join.
 type Following struct {
 	Roster      job.RosterNumber // roster that the node has (nearly) caught up with; zero if it is behind
 	Unreachable []job.NodeID     // members that do not answer the node
+	UnreachedBy []job.NodeID     // members that answer, but cannot connect to the node
 	TooSlow     bool             // the job changes the state faster than the node receives it
 	NeedsPause  time.Duration    // how long the members must pause for the node to catch up; 0 if they need not
 }
@@ -51,6 +42,8 @@ type joiner struct {
 	health     *health
 	changes    *signal
 	log        *slog.Logger
+
+	reachability reachability
 }
 
 // follow keeps this node at the same step as the members of r, which train without it. It returns true when r is
@@ -60,7 +53,9 @@ func (j *joiner) follow(ctx context.Context, r roster.Roster) (started bool, _ e
 	ctx, stop := j.whileFollowing(ctx, r)
 	defer stop()
 
-	silent := silences{}
+	j.reachability.reset(r, j.self)
+	isConnected := false
+
 	for ctx.Err() == nil {
 		if j.superseded(r) {
 			return false, nil
@@ -71,8 +66,12 @@ func (j *joiner) follow(ctx context.Context, r roster.Roster) (started bool, _ e
 
 		changed := j.changes.next()
 		mine := j.handshaker.handshake(r.Number)
+		if !isConnected {
+			mine.DialBack = j.handshaker.links.Addr()
+		}
+
 		asked := time.Now()
-		others, errs := j.handshaker.exchange(ctx, r, followTimeout)
+		others := j.handshaker.exchange(ctx, r, mine)
 
 		started, err := j.hasStarted(r, mine, others)
 		if err != nil {
@@ -82,12 +81,16 @@ func (j *joiner) follow(ctx context.Context, r roster.Roster) (started bool, _ e
 			return true, nil
 		}
 
-		silent.update(r, j.self, asked, others)
-		if silent.isAlone() && ctx.Err() == nil && !j.superseded(r) {
-			return false, fmt.Errorf("join roster %v: %w: %w", r.Number, ErrUnreachable, errors.Join(errs...))
+		var report Following
+		report, isConnected = j.reachability.update(r, asked, others)
+		if len(report.Unreachable)+len(report.UnreachedBy) > 0 {
+			// This node cannot join, so it fetches nothing.
+			j.membership.setFollowing(report)
+			wait.Sleep(ctx, timeouts.Keepalive, changed)
+			continue
 		}
 
-		if err := j.followStep(ctx, r, mine, others, silent); isFatal(err) {
+		if err := j.followStep(ctx, r, mine, others, isConnected); isFatal(err) {
 			return false, err
 		}
 		if j.replica.step() == mine.Step {
@@ -145,19 +148,18 @@ func (j *joiner) hasStarted(r roster.Roster, mine handshake, others []handshake)
 }
 
 // followStep catches up if other nodes are ahead, and sets the progress that the next heartbeats report to the
-// leader. It fetches nothing while a member is unreachable, because this node could not join anyway.
-func (j *joiner) followStep(ctx context.Context, r roster.Roster, mine handshake, others []handshake, silent silences) error {
-	unreachable := silent.unreachable()
+// leader. isConnected says that this node and all members are known to reach each other.
+func (j *joiner) followStep(ctx context.Context, r roster.Roster, mine handshake, others []handshake, isConnected bool) error {
 	newest, from := sources(r, others)
 	isBehind := newest.Step > mine.Step || (newest.hasState() && !mine.hasState())
 
 	var err error
-	if isBehind && len(unreachable) == 0 {
+	if isBehind {
 		err = j.catchUp.withMembers(ctx, from, newest)
 	}
 
-	report := Following{Unreachable: unreachable, TooSlow: errors.Is(err, errTooSlow)}
-	isKeepingUp := err == nil && silent.none() && !j.replica.state.isEmpty()
+	report := Following{TooSlow: errors.Is(err, errTooSlow)}
+	isKeepingUp := err == nil && isConnected && !j.replica.state.isEmpty()
 	if isKeepingUp {
 		report.Roster = r.Number
 	}

@@ -5,15 +5,15 @@ import (
 	"encoding/json"
 	"fmt"
 	"sync"
-	"time"
 
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/train/roster"
 )
 
 // Protocol is the version of the messages between trainers. Nodes with different versions
 // do not train together.
-const Protocol = 6
+const Protocol = 7
 
 // handshake is the message in which a node describes itself to the other members of a roster. A node sends it only
 // after its all-reduces on older rosters have ended, so none of them can advance Step afterwards. Until training
@@ -29,6 +29,9 @@ type handshake struct {
 	Final     uint64           `json:"final"`     // the job's last step, as far as this node knows
 	Saved     uint64           `json:"saved"`     // step of the newest checkpoint, as far as this node knows
 	Work      uint64           `json:"work"`      // counter that rises while the node fetches or computes
+
+	// DialBack is the address of a joining node that asks the receiver to connect to it.
+	DialBack string `json:"dial_back,omitempty"`
 }
 
 // hasState reports whether a node has answered, and its state is not empty.
@@ -74,6 +77,7 @@ type handshaker struct {
 	saving     *saving
 	membership *membership
 	liveness   *liveness
+	dialBacks  chan roster.Member // the joining nodes that ask to be dialed
 }
 
 // handshake returns this node's handshake on a roster.
@@ -101,18 +105,17 @@ func (hs *handshaker) at(r roster.Roster) job.Location {
 }
 
 // exchange sends this node's handshake to all other members at once, and returns theirs
-// by rank. A member that does not answer has the zero handshake and an error.
-func (hs *handshaker) exchange(ctx context.Context, r roster.Roster, timeout time.Duration) (answers []handshake, errs []error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+// by rank. A member that does not answer has the zero handshake.
+func (hs *handshaker) exchange(ctx context.Context, r roster.Roster, mine handshake) (answers []handshake) {
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Network)
 	defer cancel()
 
-	mine, err := json.Marshal(hs.handshake(r.Number))
+	payload, err := json.Marshal(mine)
 	if err != nil {
 		panic(fmt.Sprintf("train: encode a handshake as JSON: %v", err))
 	}
 
 	answers = make([]handshake, len(r.Members))
-	errs = make([]error, len(r.Members))
 	var wg sync.WaitGroup
 	for i, m := range r.Members {
 		if m.ID == hs.self {
@@ -120,14 +123,12 @@ func (hs *handshaker) exchange(ctx context.Context, r roster.Roster, timeout tim
 		}
 
 		wg.Go(func() {
-			b, err := hs.links.Request(ctx, m, verbHandshake, mine)
+			b, err := hs.links.Request(ctx, m, verbHandshake, payload)
 			if err != nil {
-				errs[i] = err
 				return
 			}
 
 			if err := json.Unmarshal(b, &answers[i]); err != nil {
-				errs[i] = err
 				answers[i] = handshake{}
 			}
 		})
@@ -137,7 +138,7 @@ func (hs *handshaker) exchange(ctx context.Context, r roster.Roster, timeout tim
 	for _, h := range answers {
 		hs.requestRoster(h.Roster)
 	}
-	return answers, errs
+	return answers
 }
 
 // requestRoster triggers an immediate heartbeat if this node has not yet received roster n. The leader's reply to
@@ -156,6 +157,13 @@ func (hs *handshaker) answer(from job.NodeID, payload []byte) ([]byte, error) {
 	}
 	if h.Node != from {
 		return nil, fmt.Errorf("handshake from %v: it names %v", from, h.Node)
+	}
+
+	if h.DialBack != "" {
+		select {
+		case hs.dialBacks <- roster.Member{ID: from, Addr: h.DialBack}:
+		default: // The node asks again.
+		}
 	}
 
 	if known := hs.membership.hear(h); known {

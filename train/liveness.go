@@ -5,12 +5,12 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"carillon/allreduce"
+	"carillon/internal/timeouts"
 	"carillon/internal/wait"
 	"carillon/job"
 	"carillon/train/roster"
@@ -19,11 +19,6 @@ import (
 // The network between two members may fail while both still reach the coordinators. Heartbeats do not show this,
 // and the connection takes many minutes to break. Each member therefore pings all others during training. The
 // answer to a ping also shows whether the peer is making progress.
-
-const (
-	pingInterval = time.Second
-	pingTimeout  = 2 * time.Second
-)
 
 // errSilent says that a member does not answer any more.
 var errSilent = errors.New("it does not answer")
@@ -47,9 +42,9 @@ func (l *liveness) monitorMembers(ctx context.Context, r roster.Roster, mesh Mes
 
 	ctx, cancel := context.WithCancel(ctx)
 	var monitors sync.WaitGroup
-	for _, m := range r.Members {
+	for rank, m := range r.Members {
 		if m.ID != l.self {
-			monitors.Go(func() { l.monitorMember(ctx, m, onLost) })
+			monitors.Go(func() { l.monitorMember(ctx, m, rank, mesh, onLost) })
 		}
 	}
 
@@ -59,13 +54,14 @@ func (l *liveness) monitorMembers(ctx context.Context, r roster.Roster, mesh Mes
 	}
 }
 
-func (l *liveness) monitorMember(ctx context.Context, m roster.Member, onLost func(job.NodeID, error)) {
+func (l *liveness) monitorMember(ctx context.Context, m roster.Member, rank int, mesh Mesh, onLost func(job.NodeID, error)) {
 	var progress []byte
 	var silent silence
 
 	for ctx.Err() == nil {
 		asked := time.Now()
-		pingCtx, cancel := context.WithTimeout(ctx, pingTimeout)
+		received := mesh.Received(rank)
+		pingCtx, cancel := context.WithTimeout(ctx, timeouts.Network)
 		answer, err := l.links.Request(pingCtx, m, verbPing, nil)
 		cancel()
 		answered := err == nil
@@ -76,13 +72,13 @@ func (l *liveness) monitorMember(ctx context.Context, m roster.Member, onLost fu
 		}
 
 		// On a slow link, a data transfer may delay the ping, but it also shows that the member is alive.
-		silent.update(asked, answered || l.answeredSince(m.ID, asked))
+		silent.update(asked, answered || l.answeredSince(m.ID, asked) || mesh.Received(rank) > received)
 		if silent.isLong() && ctx.Err() == nil {
 			onLost(m.ID, errSilent)
 			return
 		}
 
-		wait.Sleep(ctx, pingInterval, nil)
+		wait.Sleep(ctx, timeouts.PingInterval(mesh.Size()), nil)
 	}
 }
 
@@ -143,70 +139,18 @@ func (l *liveness) untilStalled(ctx context.Context, timeout time.Duration) (con
 	return ctx, func() { cancel(errDone) }
 }
 
-// silence counts the requests in a row that a node has not answered.
-type silence struct {
-	rounds int
-	since  time.Time
-}
-
-const (
-	// A member counts as unreachable if it has left unreachableRounds requests in a row
-	// unanswered, over at least unreachableTimeout.
-	unreachableRounds  = 3
-	unreachableTimeout = 8 * time.Second
-)
+// silence holds the time of the first request that a node has left unanswered since its last answer, or the zero time.
+type silence struct{ since time.Time }
 
 // update records whether a request was answered.
 func (s *silence) update(sentAt time.Time, answered bool) {
 	switch {
 	case answered:
-		*s = silence{}
-	case s.rounds == 0:
-		*s = silence{rounds: 1, since: sentAt}
-	default:
-		s.rounds++
+		s.since = time.Time{}
+	case s.since.IsZero():
+		s.since = sentAt
 	}
 }
 
 // isLong reports whether the node counts as unreachable.
-func (s silence) isLong() bool {
-	return s.rounds >= unreachableRounds && time.Since(s.since) >= unreachableTimeout
-}
-
-// silences counts each member's consecutive unanswered handshakes.
-type silences map[job.NodeID]silence
-
-// update records the outcome of a round of handshakes.
-func (s silences) update(r roster.Roster, self job.NodeID, sent time.Time, others []handshake) {
-	for i, m := range r.Members {
-		if m.ID != self {
-			entry := s[m.ID]
-			entry.update(sent, others[i].Node != "")
-			s[m.ID] = entry
-		}
-	}
-}
-
-// none reports whether all members have answered the last handshake.
-func (s silences) none() bool {
-	for _, m := range s {
-		if m.rounds > 0 {
-			return false
-		}
-	}
-	return true
-}
-
-// unreachable returns the members that count as unreachable, sorted.
-func (s silences) unreachable() (ids []job.NodeID) {
-	for id, m := range s {
-		if m.isLong() {
-			ids = append(ids, id)
-		}
-	}
-	slices.Sort(ids)
-	return ids
-}
-
-// isAlone reports whether all members are unreachable.
-func (s silences) isAlone() bool { return len(s) > 0 && len(s.unreachable()) == len(s) }
+func (s silence) isLong() bool { return !s.since.IsZero() && time.Since(s.since) >= timeouts.Network }

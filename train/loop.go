@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 
+	"carillon/allreduce"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -19,6 +21,11 @@ func (t *Trainer) Run(ctx context.Context) error {
 	defer t.engine.DropLanes()
 
 	work, cancelWork := context.WithCancelCause(ctx)
+	var dialer sync.WaitGroup
+	dialer.Go(func() { dialBack(work, t.cfg.Links, t.handshaker.dialBacks) })
+	defer dialer.Wait()
+	defer cancelWork(errDone)
+
 	var savers errgroup.Group
 	savers.Go(func() error { return t.stopOnOrder(work, cancelWork) })
 	savers.Go(func() error { return t.saveOnOrder(work, cancelWork) })
@@ -135,6 +142,10 @@ func (t *Trainer) runRoster(ctx context.Context, r roster.Roster) error {
 		return t.reportFailure(ctx, fmt.Errorf("link with roster %v: %w", r.Number, err))
 	}
 	defer mesh.Close()
+
+	if err := mesh.Connect(ctx, allreduce.ChannelsFor(t.updater.buckets.Largest(), mesh.Size())); err != nil {
+		return t.reportFailure(ctx, fmt.Errorf("open the channels of roster %v: %w", r.Number, err))
+	}
 
 	stopMonitoring := t.liveness.monitorMembers(ctx, r, mesh, t.membership.lose)
 	defer stopMonitoring()

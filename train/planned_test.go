@@ -1,13 +1,12 @@
 package train
 
 import (
-	"errors"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"carillon/internal/testtool"
+	"carillon/internal/timeouts"
 	"carillon/train/nettest"
 	"carillon/train/roster"
 )
@@ -88,8 +87,8 @@ func TestNobodyWaitsForASlowJoiner(t *testing.T) {
 	})
 }
 
-// A joiner that cannot reach the others ends with ErrUnreachable. The others go on.
-func TestUnreachableJoinerEnds(t *testing.T) {
+// A joiner that cannot reach the others says so. The others go on.
+func TestUnreachableJoinerSaysSo(t *testing.T) {
 	want := oneNodeOutcome(t)
 	testtool.Bubble(t, func(t *testing.T) {
 		s := newSystem(t)
@@ -105,11 +104,9 @@ func TestUnreachableJoinerEnds(t *testing.T) {
 		s.offer(s.roster(roster.Planned, m[0], m[1], walled))
 
 		began := time.Now()
-		<-walled.done
-		took := time.Since(began)
-		timedOut := errors.Is(walled.err, ErrUnreachable) && strings.Contains(walled.err.Error(), "timeout")
-		if !timedOut || took > 10*time.Second {
-			t.Errorf("after %v it ended with %v, want %v within ten seconds", took, walled.err, ErrUnreachable)
+		s.until("its report", func() bool { return len(walled.Status().Following.Unreachable) == 2 })
+		if took := time.Since(began); took > timeouts.Network+time.Second {
+			t.Errorf("it has reported after %v", took)
 		}
 
 		walled.kill()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"carillon/allreduce"
+	"carillon/internal/timeouts"
 	"carillon/internal/wait"
 	"carillon/job"
 	"carillon/train/roster"
@@ -19,15 +20,14 @@ const (
 	verbSum       = "sum"
 	verbState     = "state"
 	verbPing      = "ping"
+	verbDialBack  = "dialback"
 )
 
 const (
 	// stallTimeout is how long synchronizing, or an all-reduce, may go without any progress. The total time is not
 	// limited, because a large state takes long on a slow network. A dead member is noticed earlier, by its
 	// missing heartbeats.
-	stallTimeout = time.Minute
-	// requestTimeout limits one request to one member.
-	requestTimeout = 5 * time.Second
+	stallTimeout = 6 * timeouts.Network
 	// handshakeInterval is the longest wait between two rounds of handshakes. Any change ends the wait early.
 	handshakeInterval = 20 * time.Millisecond
 )
@@ -42,7 +42,7 @@ func (t *Trainer) synchronize(ctx context.Context, r roster.Roster) error {
 	for {
 		changed := t.changes.next()
 		mine := t.handshaker.handshake(r.Number)
-		others, _ := t.handshaker.exchange(ctx, r, requestTimeout)
+		others := t.handshaker.exchange(ctx, r, mine)
 
 		cause := context.Cause(ctx)
 		if errors.Is(cause, allreduce.ErrStalled) {

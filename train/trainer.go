@@ -48,6 +48,10 @@ import (
 // Mesh connects this node with the other members of one roster.
 type Mesh interface {
 	allreduce.Mesh
+	// Connect opens the first n channels, so that no all-reduce has to.
+	Connect(ctx context.Context, n int) error
+	// Received returns a number that rises whenever a part of a message arrives from a member.
+	Received(rank int) uint64
 	// Begin starts a round of messages within a step, and drops the messages of earlier rounds. The rounds are
 	// numbered in order: gatherRound, the rounds of the gradient buckets, and evaluationRound.
 	Begin(step uint64, round uint32)
@@ -67,6 +71,8 @@ const evaluationRound = math.MaxUint32
 // Links connects this node with others. Implementations are safe for concurrent use. A slow
 // or dead peer never blocks a call for longer than its ctx.
 type Links interface {
+	// Addr returns the address at which other nodes reach this one.
+	Addr() string
 	// Form connects this node with all members of r. It calls onBroken when the connection to
 	// one of them breaks.
 	Form(ctx context.Context, r roster.Roster, onBroken func(job.NodeID, error)) (Mesh, error)
@@ -226,6 +232,7 @@ func New(cfg Config) (*Trainer, error) {
 		saving:     t.saving,
 		membership: t.membership,
 		liveness:   t.liveness,
+		dialBacks:  make(chan roster.Member, maxDialBacks),
 	}
 
 	t.joiner = &joiner{
@@ -244,6 +251,7 @@ func New(cfg Config) (*Trainer, error) {
 	cfg.Links.Handle(verbSum, t.server.answerSum)
 	cfg.Links.Handle(verbState, t.server.answerState)
 	cfg.Links.Handle(verbPing, t.liveness.answerPing)
+	cfg.Links.Handle(verbDialBack, t.joiner.reachability.answerDialBack)
 
 	return t, nil
 }

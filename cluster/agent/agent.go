@@ -19,6 +19,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,6 +40,7 @@ import (
 	"carillon/cluster/wire"
 	"carillon/internal/diskcache"
 	"carillon/internal/durable"
+	"carillon/internal/timeouts"
 	"carillon/internal/version"
 	"carillon/job"
 )
@@ -207,7 +209,7 @@ func (a *agent) connect(ctx context.Context) (err error) {
 	if a.identity != nil {
 		controlConfig.TLS = a.identity.ClientTLS(pki.Coordinator)
 	}
-	if err := a.setAddresses(); err != nil {
+	if err := a.setListenAddress(); err != nil {
 		return err
 	}
 	a.control, err = wire.Dial(controlConfig)
@@ -230,32 +232,18 @@ func (a *agent) coordinators() []string {
 	return urls
 }
 
-// setAddresses sets where the nodes listen, and how others reach them.
-func (a *agent) setAddresses() (err error) {
-	if a.cfg.ViaHub {
-		return nil
-	}
-
+// setListenAddress sets where the nodes listen. Each node finds out for itself how others reach it.
+func (a *agent) setListenAddress() error {
+	defaultAddress := ":" + strconv.Itoa(wire.NodePort)
 	if a.identity == nil {
-		if a.cfg.Listen == "" {
-			a.cfg.Listen = "127.0.0.1:0"
-		}
-		return nil
+		defaultAddress = "127.0.0.1:0"
 	}
+	a.cfg.Listen = cmp.Or(a.cfg.Listen, defaultAddress)
 
-	if a.cfg.Listen == "" {
-		a.cfg.Listen = ":" + strconv.Itoa(wire.NodePort)
-	}
-	host, _, err := net.SplitHostPort(a.cfg.Listen)
-	if err != nil {
+	if _, _, err := net.SplitHostPort(a.cfg.Listen); err != nil && !a.cfg.ViaHub {
 		return fmt.Errorf("listen address %q: %w; expected host:port", a.cfg.Listen, err)
 	}
-
-	listensEverywhere := host == "" || net.ParseIP(host).IsUnspecified()
-	if a.cfg.Advertise == "" && listensEverywhere {
-		a.cfg.Advertise, err = wire.OutboundIP(a.coordinators()[0])
-	}
-	return err
+	return nil
 }
 
 func (a *agent) deviceNames() (names []string) {
@@ -292,15 +280,11 @@ func (a *agent) sendHeartbeat(ctx context.Context, hb wire.MachineHeartbeat) (wi
 	return reply, nil
 }
 
-// noAnswerTimeout is how long the coordinators may be silent before the agent logs a
-// warning.
-const noAnswerTimeout = 10 * time.Second
-
 // warnNoAnswer logs why no coordinator answers, at most once a minute. It also triggers a renewal of the machine's
 // certificate, in case the coordinators no longer accept the current one.
 func (a *agent) warnNoAnswer(err error) {
 	now := time.Now()
-	due := now.Sub(a.lastAnswered) > noAnswerTimeout && now.Sub(a.lastWarned) > 6*noAnswerTimeout
+	due := now.Sub(a.lastAnswered) > timeouts.Network && now.Sub(a.lastWarned) > time.Minute
 	if !due {
 		return
 	}

@@ -14,6 +14,7 @@ import (
 	"carillon/cluster/coordinator"
 	"carillon/cluster/pki"
 	"carillon/cluster/wire"
+	"carillon/internal/timeouts"
 )
 
 // certDir returns the directory of the certificate that the machine got with a token.
@@ -135,7 +136,7 @@ func (a *agent) join(ctx context.Context, tlsConfig *tls.Config, j coordinator.J
 // requestJoin repeats the join request until a coordinator accepts or refuses it, or ctx ends.
 func (a *agent) requestJoin(ctx context.Context, c *wire.Control, payload []byte) ([]byte, error) {
 	for {
-		requestCtx, cancel := context.WithTimeoutCause(ctx, noAnswerTimeout, fmt.Errorf("no answer within %v", noAnswerTimeout))
+		requestCtx, cancel := context.WithTimeoutCause(ctx, timeouts.Network, fmt.Errorf("no answer within %v", timeouts.Network))
 		answer, err := c.Join(requestCtx, payload)
 		cancel()
 		if err == nil {

@@ -27,8 +27,8 @@ type liveness struct {
 }
 
 type monitoredNode struct {
-	misses int // number of consecutive replies that did not name the node
-	kill   context.CancelCauseFunc
+	missing time.Duration // the intervals of the consecutive replies that did not name the node
+	kill    context.CancelCauseFunc
 }
 
 // add starts to monitor a node, which replaces any earlier node of the same name.
@@ -43,19 +43,19 @@ func (l *liveness) add(name string, kill context.CancelCauseFunc) {
 }
 
 // observe records the nodes whose heartbeats reach the leader, and kills those that have been silent for
-// frozenTimeout. It is called once in each heartbeatInterval.
-func (l *liveness) observe(alive []string) {
+// frozenTimeout. It is called once in each interval.
+func (l *liveness) observe(alive []string, interval time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	for name, n := range l.nodes {
 		if slices.Contains(alive, name) {
-			n.misses = 0
+			n.missing = 0
 			continue
 		}
 
-		n.misses++
-		if n.misses > int(frozenTimeout/heartbeatInterval) {
+		n.missing += interval
+		if n.missing > frozenTimeout {
 			n.kill(errFrozen)
 		}
 	}

@@ -29,8 +29,8 @@ func TestSilentProcessIsKilled(t *testing.T) {
 	}()
 
 	testtool.Until(t, "the process is killed", func() bool {
-		for range frozenTimeout / heartbeatInterval {
-			run.liveness.observe(nil)
+		for range frozenTimeout / minHeartbeatInterval {
+			run.liveness.observe(nil, minHeartbeatInterval)
 		}
 		return len(ended) > 0
 	})

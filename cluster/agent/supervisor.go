@@ -13,6 +13,7 @@ import (
 	"carillon/cluster/schedule"
 	"carillon/cluster/wire"
 	"carillon/internal/errcode"
+	"carillon/internal/timeouts"
 	"carillon/job"
 )
 
@@ -63,18 +64,19 @@ type Supervisor struct {
 	opening opening
 
 	// Only Run uses the fields below.
-	run           *jobRun   // nil between jobs
-	refusal       string    // why the leader currently refuses this machine, or ""
-	failingSince  time.Time // zero unless the machine is failing
-	failure       error     // the error that Run returns once the machine has left
-	nameConflicts int       // number of consecutive replies that say that another machine has this name
+	interval      time.Duration // the time between two heartbeats
+	run           *jobRun       // nil between jobs
+	refusal       string        // why the leader currently refuses this machine, or ""
+	failingSince  time.Time     // zero unless the machine is failing
+	failure       error         // the error that Run returns once the machine has left
+	nameConflicts int           // number of consecutive replies that say that another machine has this name
 	health        healthCheck
 	openers       sync.WaitGroup // the goroutines that call OpenDevices
 }
 
 // NewSupervisor returns a Supervisor without a job.
 func NewSupervisor(cfg SupervisorConfig) *Supervisor {
-	s := &Supervisor{cfg: cfg}
+	s := &Supervisor{cfg: cfg, interval: minHeartbeatInterval}
 	s.leaving, s.leave = context.WithCancelCause(context.Background())
 	return s
 }
@@ -92,12 +94,8 @@ func (s *Supervisor) Leave(reason string) {
 // requests a checkpoint.
 func (s *Supervisor) AtRisk() { s.atRisk.Store(true) }
 
-const (
-	// heartbeatInterval is how often a machine reports.
-	heartbeatInterval = 500 * time.Millisecond
-	// heartbeatTimeout limits one heartbeat.
-	heartbeatTimeout = time.Second
-)
+// minHeartbeatInterval is how often a machine reports in a small cluster.
+const minHeartbeatInterval = 5 * timeouts.MinHeartbeatInterval
 
 // Run sends heartbeats and works on the job that the leader assigns, until the machine has left the cluster. When ctx
 // ends, it kills the nodes. It returns an error if the machine has left because of MaxFailing or a name conflict.
@@ -107,8 +105,6 @@ func (s *Supervisor) Run(ctx context.Context) error {
 	defer stopOpening()
 	s.openers.Go(func() { s.open(openCtx) })
 
-	tick := time.NewTicker(heartbeatInterval)
-	defer tick.Stop()
 	for {
 		if s.run != nil && s.run.hasEnded() {
 			if s.run.hadError.Load() {
@@ -135,7 +131,7 @@ func (s *Supervisor) Run(ctx context.Context) error {
 		s.leaveIfFailing(hb, reply)
 
 		select {
-		case <-tick.C:
+		case <-time.After(s.interval):
 		case <-ctx.Done():
 			if s.run != nil {
 				<-s.run.done
@@ -208,9 +204,6 @@ func (s *Supervisor) newHeartbeat() wire.MachineHeartbeat {
 // sendHeartbeat sends a heartbeat, and reports whether the leader has replied. It makes the machine leave if the reply
 // says that a user has drained it, or if another machine has been using its name for longer than nameTimeout.
 func (s *Supervisor) sendHeartbeat(ctx context.Context, hb wire.MachineHeartbeat) (wire.MachineReply, bool) {
-	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
-	defer cancel()
-
 	reply, err := s.cfg.SendHeartbeat(ctx, hb)
 	if reply.Drain {
 		s.Leave("drained by a user")
@@ -219,6 +212,7 @@ func (s *Supervisor) sendHeartbeat(ctx context.Context, hb wire.MachineHeartbeat
 		return reply, false
 	}
 
+	s.interval = max(minHeartbeatInterval, reply.Interval)
 	s.noteRefusal(reply.Refused)
 	s.noteNameConflict(reply)
 	return reply, true
@@ -237,7 +231,7 @@ var ErrNameTaken = errors.New("this machine cannot join")
 
 // nameTimeout is how long a machine waits if the leader says that its name is taken. After a quick restart, the name
 // still belongs to the agent's own previous process, until the leader notices that this process is gone.
-const nameTimeout = 5 * time.Second
+const nameTimeout = timeouts.Network + timeouts.Keepalive
 
 func (s *Supervisor) noteNameConflict(reply wire.MachineReply) {
 	if !reply.NameTaken {
@@ -246,7 +240,7 @@ func (s *Supervisor) noteNameConflict(reply wire.MachineReply) {
 	}
 
 	s.nameConflicts++
-	if s.nameConflicts > int(nameTimeout/heartbeatInterval) {
+	if s.nameConflicts > int(nameTimeout/s.interval) {
 		s.failure = fmt.Errorf("%w: %s", ErrNameTaken, reply.Refused)
 		s.Leave(reply.Refused)
 	}
@@ -283,5 +277,5 @@ func (s *Supervisor) followAssignment(ctx context.Context, reply wire.MachineRep
 		s.run.stopKillTimer()
 	}
 	s.run.failures.noteStep(reply.Step)
-	s.run.liveness.observe(reply.Alive)
+	s.run.liveness.observe(reply.Alive, s.interval)
 }

@@ -24,6 +24,7 @@ import (
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
 	"carillon/cluster/wire"
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/job/rng"
 )
@@ -36,10 +37,6 @@ type Client struct {
 	sender       wire.Sender
 }
 
-// handshakeTimeout limits the setup of a connection to a coordinator. It is generous, because a user may be far from
-// the cluster, or behind a tunnel that is opened only on first use.
-const handshakeTimeout = 3 * time.Second
-
 // Dial starts to connect to the coordinators, a comma-separated list of host or host:port. user is the client's
 // certificate. It is nil for a cluster without TLS, which runs only on loopback.
 func Dial(coordinators string, user *pki.Identity) (*Client, error) {
@@ -48,7 +45,7 @@ func Dial(coordinators string, user *pki.Identity) (*Client, error) {
 		return nil, job.BadInput(err)
 	}
 
-	cfg := wire.ControlConfig{Coordinators: urls, Log: slog.New(slog.DiscardHandler), HandshakeTimeout: handshakeTimeout}
+	cfg := wire.ControlConfig{Coordinators: urls, Log: slog.New(slog.DiscardHandler)}
 	if user != nil {
 		cfg.TLS = user.ClientTLS(pki.Coordinator)
 	}
@@ -99,7 +96,7 @@ func (c *Client) Close() { c.control.Close() }
 // cluster that may just have been started, and answerTimeout for all others.
 const (
 	startTimeout  = time.Minute
-	answerTimeout = 10 * time.Second
+	answerTimeout = timeouts.Network
 )
 
 // ErrNoAnswer is in the chain of a request's error if no leader has answered in time.

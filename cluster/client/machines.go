@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"carillon/cluster/api"
+	"carillon/internal/timeouts"
 )
 
 // Machines lists the machines, sorted by name.
@@ -43,7 +44,7 @@ func (c *Client) AwaitMachines(ctx context.Context, n int) {
 }
 
 // listTimeout is how long a new leader may take to hear from all machines.
-const listTimeout = 4 * time.Second
+const listTimeout = timeouts.Network
 
 // Drain tells a machine to leave, and waits until it has left. There is no time limit, because saving a large state
 // takes minutes.

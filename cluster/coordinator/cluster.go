@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,6 +17,7 @@ import (
 	"carillon/cluster/pki"
 	"carillon/cluster/wire"
 	"carillon/internal/durable"
+	"carillon/internal/timeouts"
 	"carillon/job"
 )
 
@@ -28,38 +28,8 @@ import (
 type ClusterConfig struct {
 	Name      string
 	Listen    string   // host:port of the embedded NATS server; Raft listens on the next port
-	Advertise string   // host at which the others reach this one
+	Advertise string   // host at which the others reach this one; "": Listen's host, or detected
 	Join      []string // NATS URLs of the cluster's initial coordinators, including this one
-}
-
-// FindAdvertise sets Advertise to the address from which this machine reaches one of the other coordinators. It
-// does nothing if Advertise is already set, or if Listen names a host.
-func (k *ClusterConfig) FindAdvertise() error {
-	host, _, err := net.SplitHostPort(k.Listen)
-	if err != nil {
-		return fmt.Errorf("listen address %q: %w; expected host:port", k.Listen, err)
-	}
-
-	listensOnAll := host == "" || net.ParseIP(host).IsUnspecified()
-	if k.Advertise != "" || !listensOnAll {
-		return nil
-	}
-
-	for _, other := range k.Join {
-		otherHost, _, _ := net.SplitHostPort(strings.TrimPrefix(other, "nats://"))
-		localIP, err := wire.OutboundIP(other)
-		if err != nil {
-			continue
-		}
-
-		ip := net.ParseIP(localIP)
-		isOtherMachine := localIP != otherHost && ip != nil && !ip.IsLoopback()
-		if isOtherMachine {
-			k.Advertise = localIP
-			return nil
-		}
-	}
-	return wire.ErrOwnAddress
 }
 
 // The requests of coordinators to each other.
@@ -76,9 +46,6 @@ type peerInfo struct {
 	HasLedger bool     `json:"formed"`
 	Voters    []string `json:"voters,omitempty"`
 }
-
-// peerTimeout limits a request to the other coordinators.
-const peerTimeout = 2 * time.Second
 
 // discoverInterval is how often a starting coordinator looks for the others.
 const discoverInterval = 500 * time.Millisecond
@@ -107,13 +74,13 @@ func (c *Coordinator) ledgerConfig(ctx context.Context) (ledger.Config, error) {
 		return lc, err
 	}
 
-	c.self = ledger.Peer{ID: lc.ID, Addr: lc.Addr}
+	c.raftID = lc.ID
 	c.servePeerInfo()
 
 	switch {
 	case recovered != nil:
 		lc.Recovered = recovered
-		lc.Peers = []ledger.Peer{c.self}
+		lc.Peers = []ledger.Peer{c.self()}
 	case !ledger.HasState(lc.Dir):
 		lc.Peers, err = c.waitForPeers(ctx)
 	}
@@ -131,18 +98,22 @@ func (c *Coordinator) ownLedgerConfig() (lc ledger.Config, err error) {
 	if lc.Listen, err = wire.OffsetPort(cluster.Listen, 1); err != nil {
 		return lc, err
 	}
-	if lc.Addr, err = wire.OffsetPort(strings.TrimPrefix(c.hub.Addr(), "nats://"), 1); err != nil {
-		return lc, err
-	}
 
+	lc.Addr = c.self().Addr
 	return lc, nil
+}
+
+// self returns this coordinator as a voter, at its current address.
+func (c *Coordinator) self() ledger.Peer {
+	addr, _ := wire.OffsetPort(strings.TrimPrefix(c.hub.Addr(), "nats://"), 1) // ownLedgerConfig has checked the port.
+	return ledger.Peer{ID: c.raftID, Addr: addr}
 }
 
 // servePeerInfo starts answering verbPeerInfo, so that the other coordinators can discover this one.
 func (c *Coordinator) servePeerInfo() {
 	hadLedger := hasLedger(c.cfg.Dir)
 	c.hub.HandleFrom(wire.Voters, verbPeerInfo, func([]byte) ([]byte, error) {
-		info := peerInfo{Peer: c.self, Protocol: c.cfg.protocol, HasLedger: hadLedger}
+		info := peerInfo{Peer: c.self(), Protocol: c.cfg.protocol, HasLedger: hadLedger}
 		if l := c.openedLedger.Load(); l != nil {
 			info.HasLedger = true
 			for _, v := range l.Voters() {
@@ -237,7 +208,7 @@ func (c *Coordinator) tryToJoin(ctx context.Context, others *wire.Control, peers
 			return nil, fmt.Errorf("coordinator %s has the protocol version %q, and this one has %q",
 				p.ID, p.Protocol, c.cfg.protocol)
 		}
-		if slices.Contains(p.Voters, c.self.ID) {
+		if slices.Contains(p.Voters, c.raftID) {
 			// The cluster already lists this coordinator as a voter: it joined at an earlier start, but died before it
 			// had stored the ledger. It need not join again, because the leader will send it the log.
 			return nil, nil
@@ -250,7 +221,7 @@ func (c *Coordinator) tryToJoin(ctx context.Context, others *wire.Control, peers
 	}
 
 	if len(withLedger) > 0 {
-		if _, err := c.requestPeer(ctx, others, verbAddNonvoter, c.self); err != nil {
+		if _, err := c.requestPeer(ctx, others, verbAddNonvoter, c.self()); err != nil {
 			return nil, fmt.Errorf("no leader admits this coordinator; if a majority has lost its directories, "+
 				"run carillon cluster coordinators recover on the machine of %s", strings.Join(withLedger, " or "))
 		}
@@ -283,7 +254,7 @@ func (c *Coordinator) closeRevoked(others *wire.Control) {
 
 // discoverPeers returns the coordinators that answer, sorted by id.
 func (c *Coordinator) discoverPeers(ctx context.Context, others *wire.Control) (found []peerInfo) {
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Network)
 	defer cancel()
 
 	answers, _ := others.RequestAll(ctx, wire.Voters, verbPeerInfo, nil)
@@ -299,7 +270,7 @@ func (c *Coordinator) discoverPeers(ctx context.Context, others *wire.Control) (
 }
 
 func (c *Coordinator) requestPeer(ctx context.Context, others *wire.Control, verb string, me ledger.Peer) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Network)
 	defer cancel()
 
 	payload, err := json.Marshal(me)
@@ -341,19 +312,19 @@ func (c *Coordinator) ensureVoter(ctx context.Context) error {
 			return err
 		}
 
-		answer, err := c.requestPeer(ctx, others, verbAddVoter, c.self)
+		answer, err := c.requestPeer(ctx, others, verbAddVoter, c.self())
 		if err != nil {
 			continue // Try again at the next tick.
 		}
 		if string(answer) == removedAnswer {
-			return fmt.Errorf("coordinator %s was removed from the cluster; to join again, start it with an empty directory", c.self.ID)
+			return fmt.Errorf("coordinator %s was removed from the cluster; to join again, start it with an empty directory", c.raftID)
 		}
 	}
 }
 
 // votes reports whether this coordinator is a voter, and knows the leader.
 func (c *Coordinator) votes() bool {
-	return slices.Contains(c.ledger.Voters(), c.self) && c.ledger.Leader() != ""
+	return slices.Contains(c.ledger.Voters(), c.self()) && c.ledger.Leader() != ""
 }
 
 // removedAnswer is the reply to verbAddVoter if the sender has been removed from the cluster.

@@ -215,7 +215,7 @@ func (c *testCluster) sendMachineHeartbeat(ctl *wire.Control, hb wire.MachineHea
 
 func TestJobsQueueForMachines(t *testing.T) {
 	t.Parallel()
-	c := newChangedCluster(t, noHeartbeatTimeout, pkitest.New(t), "c1")
+	c := newTestCluster(t, pkitest.New(t), "c1")
 	m := c.control("m1-1")
 	idle := wire.MachineHeartbeat{ID: "m1-1", Host: "h", State: "idle", Offer: schedule.Offer{Kind: "cpu amd64"}}
 	if a := c.sendMachineHeartbeat(m, idle); a.Job != nil {
@@ -307,7 +307,7 @@ func TestEndedJobIsForgotten(t *testing.T) {
 
 func TestMachinesAreListedAndDrained(t *testing.T) {
 	t.Parallel()
-	c := newChangedCluster(t, noHeartbeatTimeout, pkitest.New(t), "c1")
+	c := newTestCluster(t, pkitest.New(t), "c1")
 	m := c.control("m1-1")
 	idle := wire.MachineHeartbeat{ID: "m1-1", Host: "h", State: "idle"}
 	c.sendMachineHeartbeat(m, idle)
@@ -424,7 +424,7 @@ func TestARestartRefusesNobody(t *testing.T) {
 // A drained machine that was restarted gets jobs again.
 func TestADrainedMachineMayComeBack(t *testing.T) {
 	t.Parallel()
-	c := newChangedCluster(t, noHeartbeatTimeout, nil, "c1")
+	c := newTestCluster(t, nil, "c1")
 	c.sendMachineHeartbeat(c.control("m1-1"), wire.MachineHeartbeat{ID: "m1-1"})
 	if err := c.request(api.VerbDrain, "m1", nil); err != nil {
 		t.Fatal(err)
@@ -500,7 +500,7 @@ func TestMetricsForPrometheus(t *testing.T) {
 // If a cloud may soon take a machine away, the leader asks for a checkpoint, once.
 func TestAMachineAtRiskHasTheJobSaved(t *testing.T) {
 	t.Parallel()
-	c := newChangedCluster(t, noHeartbeatTimeout, nil, "c1")
+	c := newTestCluster(t, nil, "c1")
 	c.submit(wire.JobInfo{ID: "a", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 1 }), Steps: 30})
 	n := c.control("n1-1")
 	m := c.control("n1-2")

@@ -15,6 +15,7 @@ import (
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
 	"carillon/cluster/wire"
+	"carillon/internal/timeouts"
 	"carillon/objstore"
 )
 
@@ -38,24 +39,22 @@ type Config struct {
 	// faults of machines and of the store instead of failing, and its ledger is backed up in the store.
 	Permanent bool
 
-	Dir              string // the ledger's directory
-	Store            objstore.Store
-	StoreAddr        string        // the store's address, which the coordinator passes on to clients
-	OutputDir        string        // directory of metrics.jsonl or, if Cluster is set, of each job's metrics file
-	Kill             func()        // kills this coordinator in a fault drill; nil: SIGKILL to this process
-	HeartbeatTimeout time.Duration // a node that is silent for longer is lost; 0: two seconds
-	Patience         time.Duration // how long a leader may be stalled or unreachable before it steps down; 0: DefaultPatience
-	Linger           time.Duration // the longest that a shutdown waits for connected machines to save and leave
-	Log              *slog.Logger
+	Dir       string // the ledger's directory
+	Store     objstore.Store
+	StoreAddr string        // the store's address, which the coordinator passes on to clients
+	OutputDir string        // directory of metrics.jsonl or, if Cluster is set, of each job's metrics file
+	Kill      func()        // kills this coordinator in a fault drill; nil: SIGKILL to this process
+	Patience  time.Duration // how long a leader may be stalled or unreachable before it steps down; 0: DefaultPatience
+	Linger    time.Duration // the longest that a shutdown waits for connected machines to save and leave
+	Log       *slog.Logger
 
-	beforeLedgerWrite func() error  // for tests: called before each write to raft's log, to simulate a bad disk
-	protocol          string        // for tests: overrides the protocol version
-	electionTimeout   time.Duration // for tests: overrides ledger.LocalElectionTimeout
+	beforeLedgerWrite func() error // for tests: called before each write to raft's log, to simulate a bad disk
+	protocol          string       // for tests: overrides the protocol version
 }
 
-// DefaultPatience is the default of Config.Patience. It is long enough that the usual pauses of a healthy disk or a
-// busy machine do not make a leader step down.
-const DefaultPatience = 2 * time.Second
+// DefaultPatience is the default of Config.Patience. It is long enough that the usual pauses of a healthy disk, a
+// busy machine or a slow link do not make a leader step down.
+const DefaultPatience = timeouts.Suspect
 
 // Coordinator is a running coordinator.
 type Coordinator struct {
@@ -65,7 +64,7 @@ type Coordinator struct {
 	ledger       *ledger.Ledger
 	leader       *leader.Leader
 	openedLedger atomic.Pointer[ledger.Ledger] // the ledger field again, for handlers that may run before Open has set it
-	self         ledger.Peer                   // this coordinator as a voter; set only with Config.Cluster
+	raftID       string                        // set only with Config.Cluster
 
 	gaveUp        atomic.Pointer[resignation] // the last resignation; nil if there was none, or the coordinator has led again since
 	backupError   atomic.Pointer[string]      // why the last backup failed, or nil
@@ -82,6 +81,7 @@ func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 		c.cfg.ID = k.Name
 		hubConfig.Listen = k.Listen
 		hubConfig.Advertise = k.Advertise
+		hubConfig.Coordinators = k.Join
 	}
 
 	c.log = cfg.Log.With("coordinator", c.cfg.ID)
@@ -116,9 +116,6 @@ func (c *Coordinator) openLedger(ctx context.Context) error {
 
 	cfg.Protocol = c.cfg.protocol
 	cfg.BeforeWrite = c.cfg.beforeLedgerWrite
-	if c.cfg.Cluster == nil || len(c.cfg.Cluster.Join) == 1 {
-		cfg.ElectionTimeout = cmp.Or(c.cfg.electionTimeout, ledger.LocalElectionTimeout)
-	}
 
 	c.ledger, err = ledger.Open(cfg)
 	if err != nil {
@@ -140,19 +137,18 @@ func (c *Coordinator) newLeader() *leader.Leader {
 	}
 
 	return leader.New(leader.Config{
-		ID:               c.cfg.ID,
-		Ledger:           c.ledger,
-		Hub:              c.hub,
-		Store:            c.cfg.Store,
-		Permanent:        c.cfg.Permanent,
-		MetricsFile:      metricsFile,
-		StoreAddr:        c.cfg.StoreAddr,
-		OutputDir:        c.cfg.OutputDir,
-		LeaderAddr:       c.leaderAddr,
-		Kill:             c.cfg.Kill,
-		HeartbeatTimeout: c.cfg.HeartbeatTimeout,
-		Patience:         c.cfg.Patience,
-		Log:              c.log,
+		ID:          c.cfg.ID,
+		Ledger:      c.ledger,
+		Hub:         c.hub,
+		Store:       c.cfg.Store,
+		Permanent:   c.cfg.Permanent,
+		MetricsFile: metricsFile,
+		StoreAddr:   c.cfg.StoreAddr,
+		OutputDir:   c.cfg.OutputDir,
+		LeaderAddr:  c.leaderAddr,
+		Kill:        c.cfg.Kill,
+		Patience:    c.cfg.Patience,
+		Log:         c.log,
 	})
 }
 
@@ -189,7 +185,7 @@ func (c *Coordinator) hubs() (urls []string) {
 }
 
 // voterID returns this coordinator's id in the ledger.
-func (c *Coordinator) voterID() string { return cmp.Or(c.self.ID, c.cfg.ID) }
+func (c *Coordinator) voterID() string { return cmp.Or(c.raftID, c.cfg.ID) }
 
 func killSelf() { _ = syscall.Kill(os.Getpid(), syscall.SIGKILL) }
 
@@ -269,7 +265,7 @@ func (c *Coordinator) leaderAddr() string {
 	id := c.ledger.Leader()
 	// Callers use the result to redirect a request that this coordinator cannot serve. While it is taking over or
 	// stepping down, raft still names it as the leader, and the redirect would lead straight back here.
-	if id == "" || id == c.cfg.ID || id == c.self.ID {
+	if id == "" || id == c.cfg.ID || id == c.raftID {
 		return ""
 	}
 

@@ -78,7 +78,7 @@ type tenure struct {
 
 const (
 	// maxBackOff is how often the wait before a resignation is doubled, at most.
-	maxBackOff = 3
+	maxBackOff = 2
 	// backOffMemory is how long after a resignation the back-off is reset.
 	backOffMemory = 10 * time.Minute
 )
@@ -112,7 +112,7 @@ func (t *tenure) update(now time.Time, unfit bool, patience time.Duration) (must
 // lock that the coordinator's other work holds, because that work may be hanging.
 func (c *Coordinator) supervise(ctx context.Context) {
 	var t tenure
-	tick := time.NewTicker(c.cfg.Patience / 4)
+	tick := time.NewTicker(c.cfg.Patience / 10)
 	defer tick.Stop()
 
 	for {

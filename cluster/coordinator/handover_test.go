@@ -100,12 +100,8 @@ func (c *testCluster) statusSays(text, more string) string {
 	return s.Leader.ID
 }
 
-// impatient makes a coordinator give up leading soon. Its election timeout is long, so that a busy machine does not
-// replace the leader first.
-func impatient(cfg *Config) {
-	cfg.Patience = 500 * time.Millisecond
-	cfg.electionTimeout = time.Second
-}
+// impatient makes a coordinator give up leading soon.
+func impatient(cfg *Config) { cfg.Patience = 500 * time.Millisecond }
 
 // without runs fn while new connections go to the other coordinators only.
 func (c *testCluster) without(m *member, fn func()) {

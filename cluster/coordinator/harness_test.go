@@ -82,10 +82,6 @@ func newTestCluster(t *testing.T, a *pkitest.Authority, names ...string) *testCl
 	return newChangedCluster(t, func(*Config) {}, a, names...)
 }
 
-// noHeartbeatTimeout is for tests that send single heartbeats: their machines are not lost, however slowly the test runs.
-// The leader must not change, because a new one waits this long for the machines of running jobs.
-func noHeartbeatTimeout(c *Config) { c.HeartbeatTimeout = time.Hour }
-
 func newChangedCluster(t *testing.T, change func(*Config), a *pkitest.Authority, names ...string) *testCluster {
 	c := &testCluster{t: t, dir: t.TempDir(), authority: a}
 	free := testtool.FreePorts(t, 2*len(names))

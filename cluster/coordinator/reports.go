@@ -69,7 +69,7 @@ func (c *Coordinator) exchangeReports(ctx context.Context, url string) {
 	}
 	defer other.Close()
 
-	tick := time.NewTicker(c.cfg.Patience / 2)
+	tick := time.NewTicker(c.cfg.Patience / 5)
 	defer tick.Stop()
 
 	for ctx.Err() == nil {
@@ -87,9 +87,6 @@ func (c *Coordinator) sendReport(ctx context.Context, other *wire.Control) {
 	if err != nil {
 		return
 	}
-
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patience)
-	defer cancel()
 
 	answers, _ := other.RequestAll(ctx, wire.Voters, verbReport, data) // The other coordinator may be down.
 	for _, a := range answers {

@@ -9,6 +9,7 @@ import (
 	"carillon/cluster/ledger"
 	"carillon/cluster/schedule"
 	"carillon/cluster/wire"
+	"carillon/internal/timeouts"
 	"carillon/job"
 )
 
@@ -33,8 +34,8 @@ const (
 )
 
 // assignMachines decides which job each machine works for. It does nothing if this leader has just resumed from a stall,
-// because another leader may have been elected meanwhile. A newly elected leader first waits for one heartbeat
-// timeout, so that the machines of running jobs can report. l.mu is held.
+// because another leader may have been elected meanwhile. A newly elected leader first gives the machines of running
+// jobs time to report. l.mu is held.
 func (l *Leader) assignMachines(now time.Time, state *ledger.State) {
 	t := l.term
 	open := state.OpenJobs()
@@ -42,7 +43,12 @@ func (l *Leader) assignMachines(now time.Time, state *ledger.State) {
 		return
 	}
 
-	isNewLeader := t.scheduler.at.IsZero() && now.Sub(t.since) < l.cfg.HeartbeatTimeout
+	wait := timeouts.Keepalive
+	if slices.ContainsFunc(l.machines, func(m *machineState) bool { return m.unheard }) {
+		wait = timeouts.Network
+	}
+
+	isNewLeader := t.scheduler.at.IsZero() && now.Sub(t.since) < wait
 	hasRoster := func(j *ledger.Job) bool { return len(j.Roster.Members) > 0 }
 	if isNewLeader && slices.ContainsFunc(open, hasRoster) {
 		return

@@ -8,6 +8,7 @@ import (
 	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/internal/errcode"
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -18,18 +19,17 @@ import (
 
 // view is a read-only snapshot of all that the leader knows about a job, its nodes and the machines.
 type view struct {
-	now              time.Time
-	job              *ledger.Job
-	spec             job.Spec // zero: the recipe is not known yet
-	memory           leaderMemory
-	nodes            []*nodeState // the job's nodes, sorted by id
-	machines         machineTable
-	strikes          map[string][]ledger.Strike    // keyed by the machine's name
-	clock            time.Time                     // the ledger's own time, which stands still while there is no leader
-	permanent        bool                          // whether machines are added and repaired over time, so that jobs wait for them
-	canGetNodes      bool                          // whether a machine could start another node, now or later
-	assigned         map[job.NodeID]api.Assignment // the job that the scheduler has given to each machine, by machine id
-	heartbeatTimeout time.Duration
+	now         time.Time
+	job         *ledger.Job
+	spec        job.Spec // zero: the recipe is not known yet
+	memory      leaderMemory
+	nodes       []*nodeState // the job's nodes, sorted by id
+	machines    machineTable
+	strikes     map[string][]ledger.Strike    // keyed by the machine's name
+	clock       time.Time                     // the ledger's own time, which stands still while there is no leader
+	permanent   bool                          // whether machines are added and repaired over time, so that jobs wait for them
+	canGetNodes bool                          // whether a machine could start another node, now or later
+	assigned    map[job.NodeID]api.Assignment // the job that the scheduler has given to each machine, by machine id
 }
 
 // leaderMemory is what the leader knows of a job that is neither in the ledger
@@ -121,7 +121,7 @@ func decide(v *view) decision {
 }
 
 // metricsTimeout is how long the end of a job waits for metrics.jsonl.
-const metricsTimeout = 5 * time.Second
+const metricsTimeout = 2 * gapTimeout
 
 const waitingForMetrics = "the last steps are being written to metrics.jsonl"
 
@@ -287,10 +287,11 @@ func (v *view) policy() roster.Policy {
 		Nodes:            s.Nodes,
 		MinNodes:         s.MinNodes,
 		MaxNodes:         s.MaxNodes,
-		HeartbeatTimeout: v.heartbeatTimeout,
-		SuspectTimeout:   min(suspectTimeout, v.heartbeatTimeout),
+		HeartbeatTimeout: timeouts.Network,
+		SuspectTimeout:   timeouts.Suspect,
 		JoinWait:         joinWait,
 		Saved:            v.memory.settledStep(),
+		SavedAt:          v.memory.headChanged,
 	}
 
 	if n := v.assignedNodes(); n > 0 {
@@ -302,7 +303,7 @@ func (v *view) policy() roster.Policy {
 	return p
 }
 
-func (v *view) alive(n *nodeState) bool { return n.alive(v.now, v.heartbeatTimeout) }
+func (v *view) alive(n *nodeState) bool { return n.alive(v.now) }
 
 // errorOf returns the error in the heartbeat of a node, prefixed with its sender's name.
 func (n *nodeState) errorOf(name string) error {

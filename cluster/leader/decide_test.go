@@ -30,8 +30,7 @@ func newView(changes ...change) *view {
 			Batching:  job.Batching{Lanes: 8},
 			Placement: job.Placement{Nodes: 2},
 		},
-		heartbeatTimeout: 2 * time.Second,
-		memory:           leaderMemory{storeOpened: true, savedStep: 4, jobSince: start.Add(-time.Hour), lastSave: start},
+		memory: leaderMemory{storeOpened: true, savedStep: 4, jobSince: start.Add(-time.Hour), lastSave: start},
 		job: &ledger.Job{
 			ID: "j", Info: ledger.Submit{Steps: 20, Identity: "ee"}, Incarnation: 1,
 			Fingerprint: ledger.Fingerprint{Hash: "aa", Kind: "cpu"},

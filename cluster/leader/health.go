@@ -113,12 +113,12 @@ func (l lasting) duration(now time.Time) time.Duration {
 // heardMachines returns the names of the machines from which heartbeats have come lately, sorted. l.mu is held.
 func (l *Leader) heardMachines(now time.Time) (names []string) {
 	for _, n := range l.nodes.sorted {
-		if n.alive(now, l.cfg.HeartbeatTimeout) {
+		if n.alive(now) {
 			names = append(names, n.machine())
 		}
 	}
 	for _, m := range l.machines {
-		if m.alive(now, l.cfg.HeartbeatTimeout) {
+		if m.alive(now) {
 			names = append(names, m.name)
 		}
 	}

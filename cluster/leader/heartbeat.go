@@ -51,6 +51,7 @@ func (l *Leader) Heartbeat(hb wire.NodeHeartbeat) (reply wire.NodeReply) {
 	hb.Name = hb.ID.Name()
 	previous := l.nodes.record(now, j, hb)
 	reply.Revoked = state.Revoked
+	reply.Interval = l.interval
 
 	mayHaveMissedJob := hb.Submission != "" && l.mayBeDeposed(now) && state.BySubmission(hb.Submission) == nil
 	reply.Leader = l.isElected() && !mayHaveMissedJob
@@ -209,7 +210,7 @@ func (l *Leader) fillOrders(v *view, s *jobState, hb wire.NodeHeartbeat, reply *
 		reply.Hold = v.holdsForJoiner(hb.Holding)
 	}
 
-	if v.saveDue() && j.Roster.Rank(hb.ID) == 0 {
+	if j.Roster.Rank(hb.ID) == 0 && v.saveDue() {
 		s.memory.saveFrom = hb.Step + 1
 		s.memory.lastSave = v.now
 	}
@@ -247,8 +248,13 @@ func (v *view) followers() []job.NodeID {
 	return roster.Followers(v.now, v.job.Roster, v.rosterHeartbeats(v.accepted()), v.policy())
 }
 
-// saveDue reports whether a checkpoint is due by the recipe's save_minutes.
+// saveDue reports whether a checkpoint is due by the recipe's save_minutes, or because the next roster needs one.
 func (v *view) saveDue() bool {
+	isRequested := v.memory.saveFrom > v.memory.savedStep
+	if !isRequested && roster.NeedsCheckpoint(v.now, v.job.Roster, v.rosterHeartbeats(v.accepted()), v.policy()) {
+		return true
+	}
+
 	every := time.Duration(v.spec.SaveMinutes * float64(time.Minute))
 	return every > 0 && v.now.Sub(v.memory.lastSave) >= every
 }
@@ -289,6 +295,7 @@ func (v *view) rosterHeartbeat(n *nodeState) roster.Heartbeat {
 		Fingerprint:  hb.Fingerprint,
 		Following:    hb.Following,
 		Unreachable:  hb.Unreachable,
+		UnreachedBy:  hb.UnreachedBy,
 		NeedsPause:   hb.NeedsPause,
 		LastSeen:     n.lastSeen,
 		ReadySince:   n.readySince,

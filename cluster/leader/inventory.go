@@ -9,6 +9,7 @@ import (
 	"carillon/cluster/schedule"
 	"carillon/cluster/wire"
 	"carillon/internal/errcode"
+	"carillon/internal/timeouts"
 	"carillon/job"
 )
 
@@ -30,8 +31,8 @@ func newMachineState(now time.Time, hb wire.MachineHeartbeat) *machineState {
 const absenceTimeout = 5 * time.Minute
 
 // alive reports whether a machine is connected and has sent a heartbeat lately.
-func (m *machineState) alive(now time.Time, timeout time.Duration) bool {
-	return !m.disconnected && !m.unheard && now.Sub(m.lastSeen) <= timeout
+func (m *machineState) alive(now time.Time) bool {
+	return !m.disconnected && !m.unheard && now.Sub(m.lastSeen) <= timeouts.Network
 }
 
 // isPresent reports whether a machine belongs to the cluster, although it may be silent at the moment.
@@ -105,7 +106,7 @@ func (t *machineTable) expect(now time.Time, inventory map[job.NodeID]schedule.O
 		m := newMachineState(now, wire.MachineHeartbeat{ID: id, Offer: offer})
 		m.unheard = true
 
-		if known := t.named(m.name); known == nil || now.Sub(known.lastSeen) > defaultHeartbeatTimeout {
+		if known := t.named(m.name); known == nil || now.Sub(known.lastSeen) > timeouts.Keepalive {
 			t.put(m)
 		}
 	}
@@ -116,7 +117,7 @@ func (t machineTable) changesTo(now time.Time, inventory map[job.NodeID]schedule
 	change := &ledger.Inventory{Joined: map[job.NodeID]schedule.Offer{}}
 	for _, m := range t {
 		_, isListed := inventory[m.heartbeat.ID]
-		isAvailable := !m.isOpening() && m.isPresent(now) && m.alive(now, defaultHeartbeatTimeout)
+		isAvailable := !m.isOpening() && m.isPresent(now) && m.alive(now)
 		if isAvailable && !isListed {
 			change.Joined[m.heartbeat.ID] = m.heartbeat.Offer
 		}

@@ -84,7 +84,7 @@ func (v *view) fittingMachines() machineTable {
 
 // eligibleMachines returns the fitting machines that are alive and not leaving.
 func (v *view) eligibleMachines() machineTable {
-	return v.fittingMachines().where(func(m *machineState) bool { return m.isPresent(v.now) && m.alive(v.now, v.heartbeatTimeout) })
+	return v.fittingMachines().where(func(m *machineState) bool { return m.isPresent(v.now) && m.alive(v.now) })
 }
 
 // workingMachines returns the machines that count when a job's pool is chosen: those that fit the job and have not

@@ -12,6 +12,7 @@ import (
 
 	"carillon/cluster/api"
 	"carillon/cluster/ledger"
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/objstore"
@@ -48,19 +49,13 @@ type Config struct {
 	OutputDir   string // directory of the jobs' metrics files
 	MetricsFile string // the name of the metrics file, if there is only one job; "": each job has its own
 
-	LeaderAddr       func() string // returns the NATS URL of the elected coordinator, or ""
-	Kill             func()        // how a drill kills this coordinator
-	HeartbeatTimeout time.Duration // a node that is silent for longer is lost; 0: defaultHeartbeatTimeout
-	Patience         time.Duration // how long the ledger and the disk may take to answer
-	Log              *slog.Logger
+	LeaderAddr func() string // returns the NATS URL of the elected coordinator, or ""
+	Kill       func()        // how a drill kills this coordinator
+	Patience   time.Duration // how long the ledger and the disk may take to answer
+	Log        *slog.Logger
 }
 
 const (
-	// defaultHeartbeatTimeout is how long a node may be silent. Heartbeats come every
-	// 100 ms; on a machine whose cores are all busy, one may be several intervals late.
-	defaultHeartbeatTimeout = 2 * time.Second
-	// suspectTimeout replaces defaultHeartbeatTimeout for a member that another member blames for a failed all-reduce.
-	suspectTimeout = time.Second
 	// joinWait is how long a roster with fewer nodes than requested is delayed, in case more become ready.
 	joinWait = 10 * time.Second
 	// tickInterval is how often the leader decides when nothing happens.
@@ -68,7 +63,7 @@ const (
 	// idleInterval replaces tickInterval on a coordinator that has nothing to decide.
 	idleInterval = 250 * time.Millisecond
 	// deposeTime is how long a leader that was replaced may still believe that it leads: raft's lease.
-	deposeTime = time.Second
+	deposeTime = timeouts.Election
 )
 
 // Leader is the part of a coordinator that runs jobs. Call Run once. The other methods are safe for
@@ -88,6 +83,7 @@ type Leader struct {
 	machines   machineTable
 	term       *term                    // nil: this coordinator is not elected
 	storeTurns map[job.ID]chan struct{} // closed when the job's newest storeWorker has ended
+	interval   time.Duration            // the time between two heartbeats that suits the size of the cluster
 	lostLogs   []api.LostLog
 	wokeAt     time.Time // when the loop last resumed after a stall
 }
@@ -110,13 +106,12 @@ func newTerm(number uint64, log *slog.Logger) *term {
 
 // New returns a Leader that knows no node yet.
 func New(cfg Config) *Leader {
-	cfg.HeartbeatTimeout = cmp.Or(cfg.HeartbeatTimeout, defaultHeartbeatTimeout)
 	l := &Leader{
 		cfg:        cfg,
 		log:        cfg.Log,
 		wakeCh:     make(chan struct{}, 1),
 		storeTurns: map[job.ID]chan struct{}{},
-		nodes:      newNodeTable(cfg.HeartbeatTimeout),
+		nodes:      newNodeTable(),
 	}
 	l.health.Store(&Health{At: time.Now()})
 	return l
@@ -183,7 +178,7 @@ func (l *Leader) housekeep(now time.Time) {
 
 	// If this process was paused, for example on a suspended host, it has missed heartbeats. Give the nodes and
 	// machines time to report again, instead of declaring them all lost.
-	if now.Sub(l.Health().At) > l.cfg.HeartbeatTimeout {
+	if now.Sub(l.Health().At) > timeouts.Suspect {
 		for _, j := range state.OpenJobs() {
 			l.nodes.expectMembers(now, j)
 		}
@@ -198,13 +193,14 @@ func (l *Leader) housekeep(now time.Time) {
 	fault := l.checkHealth(now)
 	l.health.Store(&Health{At: now, Fault: fault, Heard: l.heardMachines(now)})
 
+	l.interval = timeouts.HeartbeatInterval(l.nodes.countAlive(now) + len(l.liveMachines(now)))
 	l.keepLostLogs(now, &state)
 	l.nodes.removeStale(now, state.Jobs)
 	l.machines = l.machines.where(func(m *machineState) bool { return now.Sub(m.lastSeen) <= staleNodeTimeout })
 }
 
-// hasStalled reports whether the loop has missed an iteration.
-func (l *Leader) hasStalled(now time.Time) bool { return now.Sub(l.Health().At) > 2*idleInterval }
+// hasStalled reports whether the loop has stood still for so long that the followers may have begun an election.
+func (l *Leader) hasStalled(now time.Time) bool { return now.Sub(l.Health().At) > timeouts.Election/2 }
 
 // publish sends each new roster to the nodes that are connected here, after raft has
 // applied it (cluster/PROTOCOL.md#v4-publish-only-applied-rosters).
@@ -341,17 +337,16 @@ func (l *Leader) jobByID(id job.ID) *ledger.Job { return l.cfg.Ledger.State().Jo
 // view returns a snapshot of a job for decide. l.mu is held.
 func (l *Leader) view(now time.Time, s *jobState, j *ledger.Job) *view {
 	v := &view{
-		now:              now,
-		clock:            l.clock(now),
-		job:              j,
-		spec:             l.specs.get(j),
-		memory:           s.memory,
-		nodes:            l.nodes.forJob(j),
-		machines:         l.machines,
-		strikes:          l.cfg.Ledger.State().Strikes,
-		permanent:        l.cfg.Permanent,
-		canGetNodes:      l.canGetNodes(now),
-		heartbeatTimeout: l.cfg.HeartbeatTimeout,
+		now:         now,
+		clock:       l.clock(now),
+		job:         j,
+		spec:        l.specs.get(j),
+		memory:      s.memory,
+		nodes:       l.nodes.forJob(j),
+		machines:    l.machines,
+		strikes:     l.cfg.Ledger.State().Strikes,
+		permanent:   l.cfg.Permanent,
+		canGetNodes: l.canGetNodes(now),
 	}
 
 	if l.term != nil {

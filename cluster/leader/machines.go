@@ -24,7 +24,7 @@ func (l *Leader) MachineHeartbeat(hb wire.MachineHeartbeat) wire.MachineReply {
 
 	previous := l.machines.byID(hb.ID)
 	m, nameErr := l.recordMachine(now, &state, hb)
-	reply := wire.MachineReply{Revoked: state.Revoked, Leader: l.isElected()}
+	reply := wire.MachineReply{Revoked: state.Revoked, Leader: l.isElected(), Interval: l.interval}
 
 	reportedJob := state.BySubmission(hb.Submission)
 	if reply.Leader && hb.Submission != "" && l.mayBeDeposed(now) {
@@ -79,7 +79,7 @@ func (l *Leader) recordMachine(now time.Time, state *ledger.State, hb wire.Machi
 		// The machine is new.
 	case old.heartbeat.ID == hb.ID:
 		m.draining = old.draining
-	case !old.disconnected && now.Sub(old.lastSeen) <= defaultHeartbeatTimeout:
+	case old.alive(now):
 		return m, fmt.Errorf("another machine has the name %s; give each machine its own name", m.name)
 	default:
 		// The machine's agent has restarted under a new ID.
@@ -161,7 +161,7 @@ func (l *Leader) describeMachine(now time.Time, state *ledger.State, m *machineS
 		},
 	}
 
-	switch isAlive := m.alive(now, l.cfg.HeartbeatTimeout); {
+	switch isAlive := m.alive(now); {
 	case hb.Leaving && !isAlive:
 		out.State = api.StateLeft
 	case !isAlive:
@@ -181,7 +181,7 @@ func (l *Leader) describeMachine(now time.Time, state *ledger.State, m *machineS
 
 // liveMachines returns the machines that send heartbeats. l.mu is held.
 func (l *Leader) liveMachines(now time.Time) machineTable {
-	return l.machines.where(func(m *machineState) bool { return m.alive(now, l.cfg.HeartbeatTimeout) })
+	return l.machines.where(func(m *machineState) bool { return m.alive(now) })
 }
 
 // machineWarnings lists what is wrong with the machines, whatever their jobs are. l.mu is held.
@@ -263,7 +263,7 @@ func (l *Leader) Clear(u User, name string) error {
 // machines' entries in l.machines. l.mu is held.
 func (l *Leader) keepLostLogs(now time.Time, state *ledger.State) {
 	for _, m := range l.machines {
-		if m.heartbeat.Log != "" && !m.alive(now, l.cfg.HeartbeatTimeout) {
+		if m.heartbeat.Log != "" && !m.alive(now) {
 			l.keepLog(state, m)
 			l.machines.change(m.heartbeat.ID, func(m *machineState) { m.heartbeat.Log = "" })
 		}

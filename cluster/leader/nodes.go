@@ -8,6 +8,7 @@ import (
 
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
+	"carillon/internal/timeouts"
 	"carillon/job"
 )
 
@@ -22,8 +23,8 @@ type nodeState struct {
 }
 
 // alive reports whether a node is connected and has sent a heartbeat lately.
-func (n *nodeState) alive(now time.Time, timeout time.Duration) bool {
-	return !n.disconnected && now.Sub(n.lastSeen) <= timeout
+func (n *nodeState) alive(now time.Time) bool {
+	return !n.disconnected && now.Sub(n.lastSeen) <= timeouts.Network
 }
 
 // machine returns the name of a node's machine.
@@ -32,13 +33,12 @@ func (n *nodeState) machine() string { return wire.MachineOf(n.heartbeat.Name) }
 // nodeTable has the nodes that have sent heartbeats to this coordinator.
 type nodeTable struct {
 	byID    map[job.NodeID]*nodeState
-	sorted  []*nodeState  // the same nodes, sorted by id
-	timeout time.Duration // Config.HeartbeatTimeout
-	refused uint64        // total number of connections and messages that members have refused
+	sorted  []*nodeState // the same nodes, sorted by id
+	refused uint64       // total number of connections and messages that members have refused
 }
 
-func newNodeTable(timeout time.Duration) nodeTable {
-	return nodeTable{byID: map[job.NodeID]*nodeState{}, timeout: timeout}
+func newNodeTable() nodeTable {
+	return nodeTable{byID: map[job.NodeID]*nodeState{}}
 }
 
 // record stores a node's newest heartbeat, and returns the node's previous state. j is nil if the job is unknown.
@@ -53,6 +53,7 @@ func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.NodeHeartbeat) 
 	}
 
 	hb.Unreachable = membersIn(j, hb.Unreachable)
+	hb.UnreachedBy = membersIn(j, hb.UnreachedBy)
 	hb.Suspects = membersIn(j, hb.Suspects)
 	hb.Kind = wire.Shorten(hb.Kind, maxNameSize)
 	hb.XLAFlags = wire.Shorten(hb.XLAFlags, 8*maxNameSize)
@@ -139,7 +140,7 @@ func (t *nodeTable) change(j *ledger.Job, id job.NodeID, change func(*nodeState)
 }
 
 // reconnectTimeout is how long a new leader waits for a member that had lost its connection to
-// this coordinator before the election.
+// this coordinator before the election. A live member has sent it heartbeats during the election, which have cleared that mark.
 const reconnectTimeout = 300 * time.Millisecond
 
 // expectMembers counts every member of the roster as seen now, so that it has time to send a new
@@ -151,11 +152,20 @@ func (t *nodeTable) expectMembers(now time.Time, j *ledger.Job) {
 			if n.disconnected {
 				// The node may have died, or only moved to another coordinator. Backdate lastSeen, so that it counts
 				// as lost after reconnectTimeout.
-				n.lastSeen = now.Add(reconnectTimeout - t.timeout)
+				n.lastSeen = now.Add(reconnectTimeout - timeouts.Network)
 				n.disconnected = false
 			}
 		})
 	}
+}
+
+func (t *nodeTable) countAlive(now time.Time) (count int) {
+	for _, n := range t.sorted {
+		if n.alive(now) {
+			count++
+		}
+	}
+	return count
 }
 
 // forJob returns the nodes of a job, sorted by id.

@@ -3,7 +3,6 @@ package leader
 import (
 	"slices"
 	"testing"
-	"time"
 
 	"carillon/cluster/wire"
 	"carillon/job"
@@ -11,7 +10,7 @@ import (
 
 // A coordinator keeps the last heartbeat of each node, in which any node may list unreachable nodes.
 func TestListsOfAStrangerTakeNoRoom(t *testing.T) {
-	table := newNodeTable(time.Second)
+	table := newNodeTable()
 	hb := wire.NodeHeartbeat{Job: "j", ID: "odd", Unreachable: slices.Repeat([]job.NodeID{"odd"}, 5_000)}
 	hb.Unreachable[0] = "n1"
 	table.record(start, newView().job, hb)

@@ -14,6 +14,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/train"
 )
@@ -54,7 +55,7 @@ const (
 	maxPendingRecords = 10_000
 	// gapTimeout is how long to wait for a missing record. It is lost if the only nodes
 	// that had done the step died before they reported it.
-	gapTimeout = 2 * time.Second
+	gapTimeout = timeouts.Suspect
 )
 
 func newRecords() records {
@@ -165,7 +166,7 @@ type metricsWorker struct {
 
 // run writes until the job has ended.
 func (w metricsWorker) run(path string) {
-	tick := time.NewTicker(gapTimeout / 8)
+	tick := time.NewTicker(idleInterval)
 	defer tick.Stop()
 
 	file, err := openMetricsLog(path)

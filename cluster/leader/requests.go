@@ -17,6 +17,7 @@ import (
 	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/train"
@@ -38,8 +39,8 @@ func (l *Leader) asLeader(answer func(now time.Time) error) error {
 // checkElected returns an error if this coordinator is not elected: its ledger may be behind.
 func (l *Leader) checkElected() error { return l.asLeader(func(time.Time) error { return nil }) }
 
-// proposeTimeout is how long a request waits for raft.
-const proposeTimeout = 4 * time.Second
+// proposeTimeout is how long a request waits for raft. It leaves time for the answer to reach the client.
+const proposeTimeout = timeouts.Network - timeouts.Keepalive
 
 // Propose adds an entry to the ledger for a user or a machine.
 func (l *Leader) Propose(e ledger.Entry) error {
@@ -260,7 +261,7 @@ func (l *Leader) summarize(now time.Time, j *ledger.Job) api.JobSummary {
 
 	if state == job.Running || state == job.Stopping {
 		for _, n := range l.nodes.forJob(j) {
-			if n.heartbeat.StoreError != "" && n.alive(now, l.cfg.HeartbeatTimeout) {
+			if n.heartbeat.StoreError != "" && n.alive(now) {
 				s.Waiting = wire.Shorten(n.heartbeat.StoreError, maxDetailSize)
 			}
 		}

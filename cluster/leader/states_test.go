@@ -12,6 +12,7 @@ import (
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -150,7 +151,7 @@ func (g *generator) decide(t *testing.T) *ledger.Entry {
 		}
 	}
 
-	l.assignMachines(time.Now().Add(l.cfg.HeartbeatTimeout), &g.state)
+	l.assignMachines(time.Now().Add(timeouts.Network), &g.state)
 	_, err1 := l.Status("")
 	_, err2 := l.Jobs()
 	_, err3 := l.Machines(api.MachinesRequest{})

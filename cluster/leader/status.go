@@ -190,12 +190,32 @@ func (v *view) errors() (all []string) {
 	}
 
 	for _, m := range v.machines {
-		if text := v.machineError(m); text != "" && m.alive(v.now, v.heartbeatTimeout) {
+		if text := v.machineError(m); text != "" && m.alive(v.now) {
 			byMachine[m.name] = m.name + " cannot run the job: " + text
 		}
 	}
 
-	return append(all, slices.Sorted(maps.Values(byMachine))...)
+	return slices.Concat(all, v.addressErrors(), slices.Sorted(maps.Values(byMachine)))
+}
+
+// addressErrors names each node that others cannot reach, and the fix.
+func (v *view) addressErrors() []string {
+	byNode := map[string]roster.BrokenLink{}
+	for _, n := range v.nodes {
+		if v.job.End != nil || !v.alive(n) {
+			continue
+		}
+		for _, link := range roster.BrokenLinks(v.now, v.job.Roster, v.rosterHeartbeat(n)) {
+			byNode[link.To] = link
+		}
+	}
+
+	var all []string
+	for _, name := range slices.Sorted(maps.Keys(byNode)) {
+		all = append(all, fmt.Sprintf("%v; open that port, or start carillon node on %s with --advertise HOST or with --listen none",
+			byNode[name], wire.MachineOf(name)))
+	}
+	return all
 }
 
 // skipsCheckpoints reports whether a node has skipped a checkpoint since the last saved one, because its previous

@@ -7,6 +7,7 @@ import (
 
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
+	"carillon/internal/timeouts"
 )
 
 // This file decides how a job stops before its last step (cluster/PROTOCOL.md#saving-comes-first). Each node uploads
@@ -125,7 +126,7 @@ func (v *view) afterLastTests(d decision) decision {
 
 // returnTimeout is how long the leader waits for a silent node that may have unsaved steps, before it ends or suspends
 // the job. Such a node need not be dead: its machine may just be too busy to send heartbeats.
-const returnTimeout = 30 * time.Second
+const returnTimeout = 3 * timeouts.Network
 
 // unsaved returns why a stopped job cannot end yet, or "" if all its finished steps are saved.
 func (v *view) unsaved() string {
@@ -144,7 +145,8 @@ func (v *view) unsaved() string {
 	for _, n := range v.nodes {
 		hb := n.heartbeat
 		isMember := v.job.Roster.Has(hb.ID)
-		canSave := n.alive(v.now, returnTimeout) && !hb.GaveUp && hb.Error == ""
+		mayReturn := !n.disconnected && v.now.Sub(n.lastSeen) <= returnTimeout
+		canSave := mayReturn && !hb.GaveUp && hb.Error == ""
 		unheard := isMember && !hb.Ready // This leader has had no heartbeat from the member yet.
 		isAwaited := canSave && (unheard || v.mustStop(hb))
 		if !isAwaited {

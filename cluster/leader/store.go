@@ -9,6 +9,7 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/cluster/ledger"
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/objstore"
 )
@@ -199,7 +200,7 @@ func (w storeWorker) requestAgain(j *ledger.Job, chunks []int) bool {
 	w.l.mu.Lock()
 	defer w.l.mu.Unlock()
 
-	if time.Since(w.memory.jobSince) < holderTimeout {
+	if time.Since(w.memory.jobSince) < timeouts.Suspect {
 		return true // This leader is new, so nodes that have the state may not have reported yet.
 	}
 

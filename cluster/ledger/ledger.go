@@ -22,17 +22,7 @@ import (
 
 	"carillon/cluster/pki"
 	"carillon/internal/durable"
-)
-
-// These are the usual values of Config.ElectionTimeout. Followers start an election when the leader has been
-// silent for one to two timeouts. Training does not wait for an election; only joins and checkpoints do.
-const (
-	// DefaultElectionTimeout is the same as in etcd. An election must finish within the timeout, and a vote takes six
-	// fsyncs, so this suffices for disks that need up to 100 ms per fsync.
-	DefaultElectionTimeout = time.Second
-	// LocalElectionTimeout is for voters that all run on one machine. It is short, because a local job cannot start
-	// until the first leader is elected.
-	LocalElectionTimeout = 250 * time.Millisecond
+	"carillon/internal/timeouts"
 )
 
 // commitTimeout bounds the delay between the leader's commit of an entry and the followers applying it.
@@ -47,8 +37,6 @@ const (
 	retainedSnapshots = 2
 	// maxPool is how many idle connections to each other voter are kept.
 	maxPool = 3
-	// dialTimeout limits raft's connection attempts, TLS handshakes and requests.
-	dialTimeout = 2 * time.Second
 	// proposeTimeout is how long a proposal waits for room in the leader's queue.
 	proposeTimeout = time.Second
 )
@@ -74,8 +62,7 @@ type Config struct {
 	Dir      string        // a directory for this voter alone, which it keeps across restarts
 	Log      *slog.Logger
 
-	ElectionTimeout time.Duration // 0: DefaultElectionTimeout
-	Protocol        string        // protocol version; voters connect only if both this and Version match
+	Protocol string // protocol version; voters connect only if both this and Version match
 
 	// Recovered is the state with which a new ledger begins, or nil for an empty state. If it is set, Peers must list
 	// only this voter.
@@ -98,7 +85,7 @@ type Ledger struct {
 	disk      *disk         // wraps log
 	notify    chan bool     // receives true from raft when this voter becomes the leader, and false when it steps down
 	stopped   chan struct{} // closed when raft has shut down
-	done      chan struct{} // closed when followLeadership has returned
+	running   sync.WaitGroup
 	closing   sync.Once
 	term      atomic.Uint64 // the raft term in which this voter leads and has caught up with the log, or 0
 	changed   chan struct{}
@@ -118,10 +105,8 @@ func Open(cfg Config) (*Ledger, error) {
 	l := &Ledger{
 		notify:  make(chan bool, 16),
 		stopped: make(chan struct{}),
-		done:    make(chan struct{}),
 		changed: make(chan struct{}, 1),
 	}
-	cfg.ElectionTimeout = cmp.Or(cfg.ElectionTimeout, DefaultElectionTimeout)
 	l.fsm = newFSM(l.signal)
 
 	if err := l.open(cfg, addr); err != nil {
@@ -133,7 +118,8 @@ func Open(cfg Config) (*Ledger, error) {
 		return nil, fmt.Errorf("open ledger in %s: %w", cfg.Dir, err)
 	}
 
-	go l.followLeadership()
+	l.running.Go(l.followLeadership)
+	l.running.Go(func() { l.campaignEarly(cfg.ID) })
 	return l, nil
 }
 
@@ -216,7 +202,13 @@ func (l *Ledger) open(cfg Config, addr string) (err error) {
 
 	// MaxRPCsInFlight: 1 turns off pipelined replication, in which raft 1.8.0 can block forever when the leader steps
 	// down. That costs little, because the entries are small and few.
-	tc := &raft.NetworkTransportConfig{Stream: l.stream, MaxPool: maxPool, MaxRPCsInFlight: 1, Timeout: dialTimeout, Logger: nullLogger()}
+	tc := &raft.NetworkTransportConfig{
+		Stream:          l.stream,
+		MaxPool:         maxPool,
+		MaxRPCsInFlight: 1,
+		Timeout:         timeouts.Network,
+		Logger:          nullLogger(),
+	}
 	l.transport = &transport{NetworkTransport: raft.NewNetworkTransportWithConfig(tc)}
 
 	rc := cfg.raft(logWriter{log: cfg.Log}, l.notify)
@@ -265,9 +257,9 @@ func (c Config) logDir() string { return filepath.Join(c.Dir, "log") }
 func (c Config) raft(out io.Writer, notify chan<- bool) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(c.ID)
-	rc.HeartbeatTimeout = c.ElectionTimeout
-	rc.ElectionTimeout = c.ElectionTimeout
-	rc.LeaderLeaseTimeout = c.ElectionTimeout * 4 / 5 // A leader without a majority steps down after this time.
+	rc.HeartbeatTimeout = timeouts.Election
+	rc.ElectionTimeout = timeouts.Election
+	rc.LeaderLeaseTimeout = timeouts.Election // A leader without a majority steps down after this time.
 	rc.CommitTimeout = commitTimeout
 	rc.SnapshotThreshold = snapshotThreshold
 	rc.TrailingLogs = snapshotThreshold
@@ -287,7 +279,6 @@ func (c Config) voters() (v raft.Configuration) {
 
 // followLeadership keeps l.term up to date as this voter gains and loses the leadership, until Close.
 func (l *Ledger) followLeadership() {
-	defer close(l.done)
 	for leads := range l.notify {
 		l.term.Store(0)
 
@@ -328,12 +319,6 @@ func (l *Ledger) Err() error { return l.fsm.err() }
 
 // Leader returns the leader's ID, or "" if it is not known.
 func (l *Ledger) Leader() string {
-	// If a heartbeat arrives just after a leadership transfer has begun, raft 1.8.0 keeps naming the old leader for as
-	// long as the election lasts. Without a majority, that is forever.
-	if l.raft.State() == raft.Candidate {
-		return ""
-	}
-
 	_, id := l.raft.LeaderWithID()
 	return string(id)
 }
@@ -421,10 +406,11 @@ func (l *Ledger) Close() error {
 	var err error
 	l.closing.Do(func() {
 		l.Resign("")
+		l.stream.shutDown() // Raft would wait for its requests to a silent voter.
 		err = l.raft.Shutdown().Error()
 		close(l.stopped)
 		close(l.notify)
-		<-l.done
+		l.running.Wait()
 		err = errors.Join(err, l.release())
 	})
 	return err

@@ -15,6 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"carillon/internal/testtool"
+	"carillon/internal/timeouts"
 )
 
 func TestMain(m *testing.M) {
@@ -240,11 +241,12 @@ func TestCloseEndsTheWaitForRaft(t *testing.T) {
 	}
 }
 
-// A leader hands over, sends one more heartbeat, and stops. Its successor has no majority, and remains a candidate.
+// A leader hands over, sends one more heartbeat, and stops. If its successor remained a candidate that names the old
+// leader, it would never vote for another.
 func TestACandidateKnowsNoLeader(t *testing.T) {
 	t.Parallel()
 	ps := peers(t, 3)
-	l, err := Open(Config{ID: ps[0].ID, Peers: ps, Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler), ElectionTimeout: time.Hour})
+	l, err := Open(Config{ID: ps[0].ID, Peers: ps, Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -268,7 +270,27 @@ func TestACandidateKnowsNoLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if got := l.Leader(); got != "" {
-		t.Errorf("a voter in state %v says that %s leads", l.raft.State(), got)
+	if l.raft.State() == raft.Candidate && l.Leader() != "" {
+		t.Errorf("a candidate says that %s leads", l.Leader())
 	}
+}
+
+// A follower's election timeout cannot pass earlier than timeouts.Election after the leader's last message.
+func TestADeadLeaderIsReplacedBeforeTheTimeout(t *testing.T) {
+	t.Parallel()
+	ls := voters(t, peers(t, 3), t.TempDir())
+	old := leader(t, ls)
+	term := ls[old].Term()
+	propose(t, ls[old], initialEntries()[0])
+
+	died := time.Now()
+	if err := ls[old].raft.Shutdown().Error(); err != nil {
+		t.Fatal(err)
+	}
+
+	testtool.Until(t, "an election", func() bool { return ls[(old+1)%3].raft.CurrentTerm() > term })
+	if took := time.Since(died); took >= timeouts.Election {
+		t.Errorf("the election began after %v", took)
+	}
+	leader(t, ls)
 }

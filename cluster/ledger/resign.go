@@ -2,17 +2,18 @@ package ledger
 
 import (
 	"context"
-	"time"
+
+	"carillon/internal/timeouts"
 
 	"github.com/hashicorp/raft"
 )
 
 const (
 	// transferTimeout is how long Resign waits for raft to transfer the leadership.
-	transferTimeout = time.Second
+	transferTimeout = timeouts.Election
 	// silentElections is how long Resign disconnects this voter, in election timeouts. It is long enough for the
 	// other voters to elect a leader.
-	silentElections = 8
+	silentElections = 4
 )
 
 // Elected reports whether raft considers this voter the leader. This is weaker than Term() != 0, which also
@@ -34,7 +35,7 @@ func (l *Ledger) Resign(successor string) {
 	}
 
 	l.term.Store(0)
-	l.stream.silence(silentElections * l.raft.ReloadableConfig().ElectionTimeout)
+	l.stream.silence(silentElections * timeouts.Election)
 }
 
 // transfer asks raft to make successor the leader. If no voter has that ID, raft chooses one.

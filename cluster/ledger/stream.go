@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"context"
 	"crypto/sha256"
 	"crypto/tls"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"carillon/cluster/pki"
+	"carillon/internal/timeouts"
 )
 
 // stream is raft's network layer between the coordinators: TCP, with mutual TLS 1.3 if they have certificates.
@@ -22,6 +24,9 @@ type stream struct {
 	identity *pki.Identity     // this coordinator's certificate and key; nil disables TLS
 	addr     address           // the address at which the other coordinators reach this one
 	preamble [sha256.Size]byte // hash of the ledger and protocol versions; the first bytes of each connection
+
+	ctx    context.Context // ends with shutDown
+	cancel context.CancelFunc
 
 	mu          sync.Mutex // guards the fields below
 	conns       map[*handshakeConn]bool
@@ -41,7 +46,10 @@ func listen(addr, advertised string, identity *pki.Identity) (*stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &stream{Listener: l, identity: identity, addr: address(advertised), conns: map[*handshakeConn]bool{}}, nil
+
+	s := &stream{Listener: l, identity: identity, addr: address(advertised), conns: map[*handshakeConn]bool{}}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	return s, nil
 }
 
 // Addr returns the address that other coordinators use.
@@ -69,7 +77,7 @@ func (s *stream) Accept() (net.Conn, error) {
 
 // Dial connects to another coordinator.
 func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	c, err := net.DialTimeout("tcp", string(to), timeout)
+	c, err := (&net.Dialer{Timeout: timeout}).DialContext(s.ctx, "tcp", string(to))
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +93,7 @@ var errSilent = errors.New("this coordinator has stepped down and briefly refuse
 // track adds a connection to s.conns. Before s.silentUntil, it instead closes the connection and returns errSilent.
 func (s *stream) track(conn *handshakeConn) (net.Conn, error) {
 	s.mu.Lock()
-	silent := time.Now().Before(s.silentUntil)
+	silent := time.Now().Before(s.silentUntil) || s.ctx.Err() != nil
 	if !silent {
 		s.conns[conn] = true
 	}
@@ -110,6 +118,21 @@ func (s *stream) silence(d time.Duration) {
 	}
 }
 
+// shutDown closes all connections, also those that are being made, and allows no new ones.
+func (s *stream) shutDown() {
+	s.cancel()
+	s.silence(0)
+}
+
+// probe opens a TCP connection, and closes it again.
+func (s *stream) probe(addr string) error {
+	c, err := (&net.Dialer{Timeout: timeouts.Election}).DialContext(s.ctx, "tcp", addr)
+	if err != nil {
+		return err
+	}
+	return c.Close()
+}
+
 // closeRevoked closes the connections of revoked coordinators.
 func (s *stream) closeRevoked() {
 	s.mu.Lock()
@@ -124,7 +147,7 @@ func (s *stream) closeRevoked() {
 }
 
 // handshakeConn is a connection whose first Read or Write does the TLS handshake, if it is encrypted, and
-// compares the versions of the two sides. Both must finish within dialTimeout.
+// compares the versions of the two sides. Both must finish within timeouts.Network.
 type handshakeConn struct {
 	net.Conn
 	stream *stream
@@ -174,7 +197,7 @@ func (c *handshakeConn) Write(p []byte) (int, error) {
 
 func (c *handshakeConn) handshake() error {
 	c.once.Do(func() {
-		timeout := time.AfterFunc(dialTimeout, func() { c.Close() })
+		timeout := time.AfterFunc(timeouts.Network, func() { c.Close() })
 		defer timeout.Stop()
 
 		c.err = c.exchangePreamble()

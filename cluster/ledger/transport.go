@@ -1,34 +1,16 @@
 package ledger
 
-import (
-	"sync"
+import "github.com/hashicorp/raft"
 
-	"github.com/hashicorp/raft"
-)
+// transport sends heartbeats through raft's main loop, like all other requests. On the fast path of raft 1.8.0, they race with
+// elections, which can leave the voters without a leader forever, and with the shutdown.
+type transport struct{ *raft.NetworkTransport }
 
-// transport wraps raft's transport with a Close that waits for running heartbeat handlers. Raft 1.8.0 runs them on
-// the transport's goroutines, and its Shutdown does not wait for them. A heartbeat of a new term writes to the log,
-// so a handler that outlived Close could panic on the closed log.
-type transport struct {
-	*raft.NetworkTransport
-	heartbeats sync.RWMutex // read-locked while a heartbeat is handled
-}
+// SetHeartbeatHandler implements raft.Transport, which allows ignoring the handler.
+func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
-// SetHeartbeatHandler implements raft.Transport.
-func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
-	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		t.heartbeats.RLock()
-		defer t.heartbeats.RUnlock()
-		if !t.IsShutdown() {
-			handle(rpc)
-		}
-	})
-}
-
-// Close closes the listener and the connections. After it, no heartbeat is handled.
+// Close closes the listener and the connections.
 func (t *transport) Close() error {
-	t.heartbeats.Lock()
-	defer t.heartbeats.Unlock()
 	t.CloseStreams()
 	return t.NetworkTransport.Close()
 }

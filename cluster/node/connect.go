@@ -19,12 +19,13 @@ func Run(ctx context.Context, cfg Config) error {
 	defer cancel(nil)
 
 	linksCfg := wire.Config{
-		Job:       cfg.Job,
-		Self:      id,
-		Listen:    cmp.Or(cfg.Listen, "127.0.0.1:0"),
-		Advertise: cfg.Advertise,
-		Identity:  cfg.Identity,
-		Log:       log,
+		Job:          cfg.Job,
+		Self:         id,
+		Listen:       cmp.Or(cfg.Listen, "127.0.0.1:0"),
+		Advertise:    cfg.Advertise,
+		Coordinators: cfg.Coordinators,
+		Identity:     cfg.Identity,
+		Log:          log,
 	}
 	if cfg.ViaHub {
 		linksCfg.Hubs = cfg.Coordinators

@@ -11,14 +11,12 @@ import (
 
 	"carillon/cluster/wire"
 	"carillon/internal/errcode"
+	"carillon/internal/timeouts"
+	"carillon/internal/wait"
 	"carillon/job"
 	"carillon/train"
 	"carillon/train/roster"
 )
-
-// heartbeatInterval is the time between two heartbeats. News, such as a finished step or a failed all-reduce, is
-// sent at once.
-const heartbeatInterval = 100 * time.Millisecond
 
 // report holds the node's status, from which heartbeats are built, and what the leader has said in its replies.
 type report struct {
@@ -38,10 +36,11 @@ type report struct {
 	damagedStep  uint64         // step of the newest checkpoint, if this node cannot read it
 	records      []train.Record // metrics of finished steps that the leader has not acknowledged yet
 	jobInfo      wire.JobInfo
-	othersTrain  bool      // whether the job had a roster, according to the leader's last reply
-	savedStep    uint64    // step of the newest checkpoint, according to the leader
-	lastReply    time.Time // when a leader last replied
-	keptOut      string    // why the leader excludes this node from the roster, or ""
+	othersTrain  bool          // whether the job had a roster, according to the leader's last reply
+	savedStep    uint64        // step of the newest checkpoint, according to the leader
+	lastReply    time.Time     // when a leader last replied
+	interval     time.Duration // the time between two heartbeats that the leader has asked for
+	keptOut      string        // why the leader excludes this node from the roster, or ""
 	reachability reachability
 	foreignSince time.Time     // when the leader began to report this node's roster as unknown
 	began        time.Time     // time of the first heartbeat
@@ -64,7 +63,10 @@ func (n *node) Stepped(r train.Record) {
 	}
 	n.report.mu.Unlock()
 
-	n.Changed()
+	// In a large cluster, short steps must not raise the rate of heartbeats.
+	if n.heartbeatInterval() == timeouts.MinHeartbeatInterval {
+		n.Changed()
+	}
 }
 
 // Changed makes the heartbeat loop send a heartbeat now, because the node's status has changed.
@@ -105,20 +107,27 @@ func (n *node) setReady(t *train.Trainer, s *saver, generation uint64) {
 	n.setState("ready")
 }
 
-// heartbeatLoop sends heartbeats until ctx ends: every heartbeatInterval, and when there is
-// news.
+// heartbeatLoop sends heartbeats until ctx ends: regularly, and at once when there is news, such as a failed all-reduce.
 func (n *node) heartbeatLoop(ctx context.Context) {
-	tick := time.NewTicker(heartbeatInterval)
-	defer tick.Stop()
-
-	for {
+	for ctx.Err() == nil {
+		began := time.Now()
 		n.sendHeartbeat(ctx)
+		wait.Sleep(ctx, n.heartbeatInterval()-time.Since(began), n.wake)
+	}
+}
 
+func (n *node) heartbeatInterval() time.Duration {
+	n.report.mu.Lock()
+	defer n.report.mu.Unlock()
+	return max(timeouts.MinHeartbeatInterval, n.report.interval)
+}
+
+// rosterLoop takes the published rosters until ctx ends. They must not wait for the reply to a heartbeat.
+func (n *node) rosterLoop(ctx context.Context) {
+	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
-		case <-n.wake:
 		case r := <-n.Control.Rosters():
 			n.offerRoster(r)
 		}
@@ -126,9 +135,6 @@ func (n *node) heartbeatLoop(ctx context.Context) {
 }
 
 func (n *node) sendHeartbeat(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-
 	hb := n.newHeartbeat()
 	reply, err := n.Control.SendHeartbeat(ctx, hb)
 	if err != nil {
@@ -160,7 +166,10 @@ func (n *node) sendLastHeartbeat(ctx context.Context, err error) {
 	}
 	n.report.mu.Unlock()
 
-	n.sendHeartbeat(context.WithoutCancel(ctx))
+	// The reply is not needed, so a silent leader must not delay the exit for long.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeouts.Keepalive)
+	defer cancel()
+	n.sendHeartbeat(ctx)
 }
 
 // newHeartbeat returns a heartbeat with all that this node has to report.
@@ -241,6 +250,7 @@ func addTrainerStatus(b *wire.NodeHeartbeat, s train.Status) {
 
 	b.Following = s.Following.Roster
 	b.Unreachable = s.Following.Unreachable
+	b.UnreachedBy = s.Following.UnreachedBy
 	b.NeedsPause = s.Following.NeedsPause
 	if s.Following.TooSlow {
 		b.State = "too slow to join"
@@ -293,6 +303,9 @@ func (n *node) applyReply(hb wire.NodeHeartbeat, reply wire.NodeReply) {
 	}
 
 	n.checkRoster(reply.Foreign)
+	if len(hb.UnreachedBy) > 0 && n.canSwitchHubs() && !hb.Leaving {
+		n.exitForRestart(errUnreachable)
+	}
 }
 
 // noteReply updates n.report from the leader's reply. It returns the trainer and the saver, which are nil until
@@ -317,6 +330,7 @@ func (n *node) noteReply(reply wire.NodeReply) (*train.Trainer, *saver) {
 	}
 
 	r.keptOut = reply.KeptOut
+	r.interval = reply.Interval
 	r.savedStep = max(r.savedStep, reply.SavedStep)
 	r.lastReply = time.Now()
 	r.othersTrain = reply.Roster != nil
@@ -359,8 +373,7 @@ func (n *node) offerRoster(r roster.Roster) {
 	n.report.mu.Lock()
 	t := n.report.trainer
 	unreachable := false
-	canSwitchHubs := n.cfg.ViaHub && len(n.cfg.Coordinators) > 1
-	if canSwitchHubs && !n.report.leaving {
+	if n.canSwitchHubs() && !n.report.leaving {
 		unreachable = n.report.reachability.update(r, n.ID)
 	}
 	n.report.mu.Unlock()

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"carillon/internal/timeouts"
 )
 
 // ErrLeft means that the node has ended early without a failure: it was told to leave and is no longer needed, or
@@ -67,7 +69,7 @@ func (n *node) leave(why string) {
 }
 
 // noLeaderTimeout is how long a leaving node without unsaved steps waits for a leader.
-const noLeaderTimeout = 10 * time.Second
+const noLeaderTimeout = timeouts.Network
 
 // leaveWithoutLeader lets a node that was asked to leave exit without the leader's permission, once no leader has
 // replied for noLeaderTimeout. A node with unsaved steps keeps waiting.

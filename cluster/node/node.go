@@ -108,6 +108,7 @@ func Serve(ctx context.Context, cfg Config, env Env) error {
 	var loop sync.WaitGroup
 	loopCtx, stopLoop := context.WithCancel(context.WithoutCancel(ctx))
 	loop.Go(func() { n.heartbeatLoop(loopCtx) })
+	loop.Go(func() { n.rosterLoop(loopCtx) })
 
 	err := n.workOrLeave(ctx)
 	wasCanceled := errors.Is(err, context.Canceled) && ctx.Err() != nil
@@ -273,8 +274,6 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 	err = t.Run(ctx)
 
 	switch {
-	case errors.Is(err, train.ErrUnreachable):
-		n.exitForRestart(err)
 	case isDeviceFault(err):
 		n.reportFault(ctx, err, m.Pool.Faulty())
 	case err != nil && ctx.Err() == nil:

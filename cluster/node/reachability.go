@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -25,7 +26,7 @@ type reachability struct {
 
 // unansweredTimeout is the time after an unanswered heartbeat in which a removal from the roster is not counted,
 // because the lost heartbeat may have caused it.
-const unansweredTimeout = 5 * time.Second
+const unansweredTimeout = timeouts.Network
 
 // update records a new roster, and reports whether this node has now been removed maxRemovals times.
 func (c *reachability) update(r roster.Roster, self job.NodeID) (unreachable bool) {
@@ -49,6 +50,9 @@ func (c *reachability) update(r roster.Roster, self job.NodeID) (unreachable boo
 
 	return c.removals >= maxRemovals
 }
+
+// canSwitchHubs reports whether another coordinator would relay for this node after a restart.
+func (n *node) canSwitchHubs() bool { return n.cfg.ViaHub && len(n.cfg.Coordinators) > 1 }
 
 // noteUnanswered records that a heartbeat got no reply.
 func (n *node) noteUnanswered() {

@@ -3,6 +3,8 @@ package node
 import (
 	"errors"
 	"time"
+
+	"carillon/internal/timeouts"
 )
 
 // applyRevocations closes the connections to processes whose certificates were revoked.
@@ -27,7 +29,7 @@ var errForeignRoster = errors.New("the coordinators never issued this node's ros
 
 // foreignTimeout is how long the leader must keep reporting this node's roster as unknown before the node exits.
 // The delay is needed because a node can learn of a valid roster shortly before the leader does.
-const foreignTimeout = 5 * time.Second
+const foreignTimeout = timeouts.Suspect
 
 // checkRoster restarts this node if the leader has not recognized its roster for foreignTimeout. foreign is true
 // if the leader's latest reply did not recognize it.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"carillon/internal/testtool"
+	"carillon/internal/timeouts"
 )
 
 // A coordinator that was revoked later has sent a roster with a high number, which hides all true
@@ -17,7 +18,7 @@ func TestANodeOnAForeignRosterExitsForARestart(t *testing.T) {
 
 		for i := range 100 {
 			n.checkRoster(i%10 > 0) // The roster is never foreign for long.
-			time.Sleep(heartbeatInterval)
+			time.Sleep(timeouts.MinHeartbeatInterval)
 		}
 		if why != nil {
 			t.Fatalf("it ended with %v", why)
@@ -25,7 +26,7 @@ func TestANodeOnAForeignRosterExitsForARestart(t *testing.T) {
 
 		for range 100 {
 			n.checkRoster(true)
-			time.Sleep(heartbeatInterval)
+			time.Sleep(timeouts.MinHeartbeatInterval)
 		}
 		if !errors.Is(why, errForeignRoster) || !n.report.leaving {
 			t.Errorf("it ended with %v, leaving %t", why, n.report.leaving)

@@ -5,8 +5,6 @@ import (
 	"net"
 	"strconv"
 	"strings"
-
-	"carillon/internal/errcode"
 )
 
 // The default ports.
@@ -44,20 +42,6 @@ func HubURLs(list string) (urls []string, err error) {
 		urls = append(urls, "nats://"+addr)
 	}
 	return urls, nil
-}
-
-// ErrOwnAddress means that this machine cannot detect the address at which others reach it, so the user must set it.
-var ErrOwnAddress = errcode.New(errcode.OwnAddress, "the host at which others reach this machine cannot be found")
-
-// OutboundIP returns the address of this machine on the network interface that leads to
-// a coordinator's URL. It sends nothing.
-func OutboundIP(towards string) (string, error) {
-	c, err := net.Dial("udp", strings.TrimPrefix(towards, "nats://"))
-	if err != nil {
-		return "", fmt.Errorf("%w: %w", ErrOwnAddress, err)
-	}
-	defer c.Close()
-	return c.LocalAddr().(*net.UDPAddr).IP.String(), nil
 }
 
 // OffsetPort returns addr with its port raised by d.

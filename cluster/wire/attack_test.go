@@ -224,10 +224,10 @@ func TestARevokedCoordinatorIsNotObeyed(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.Close)
-	testtool.Until(t, "both are connected", func() bool { return c.hubs[0].nc.IsConnected() && c.hubs[1].nc.IsConnected() })
+	testtool.Until(t, "both are connected", func() bool { return c.hubs[0].isConnected() && c.hubs[1].isConnected() })
 
 	testtool.Until(t, "c1's reply revokes c2", func() bool {
-		c.setLeader(0) // If c1 is late on a busy machine, c2 replies, and would be asked first from then on.
+		c.leader.index.Store(0) // If c1 is late on a busy machine, c2 replies, and would be asked first from then on.
 		answer := sendUntilAnswered(t, c, NodeHeartbeat{ID: "n1-x"})
 		return id.AddRevoked(answer.Revoked)
 	})

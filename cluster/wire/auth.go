@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"carillon/cluster/pki"
+	"carillon/internal/timeouts"
 	"carillon/job"
 )
 
@@ -37,12 +38,9 @@ type authenticator struct {
 
 var _ server.Authentication = (*authenticator)(nil)
 
-// handshakeTimeout limits a client's TLS and NATS handshakes, in seconds.
-const handshakeTimeout = 2
-
 // Limits for clients without a certificate.
 const (
-	anonymousTimeout = 8 * time.Second
+	anonymousTimeout = timeouts.Network
 	maxAnonymous     = 256
 )
 
@@ -66,7 +64,7 @@ func (a *authenticator) configure(o *server.Options) {
 	o.CustomClientAuthentication = a
 	o.MaxConn = maxConnections
 	o.MaxSubs = maxSubscriptions
-	o.AuthTimeout = handshakeTimeout
+	o.AuthTimeout = timeouts.Network.Seconds()
 
 	if a.identity == nil {
 		return
@@ -74,7 +72,7 @@ func (a *authenticator) configure(o *server.Options) {
 	o.TLS = true
 	o.TLSVerify = true
 	o.TLSHandshakeFirst = true
-	o.TLSTimeout = handshakeTimeout
+	o.TLSTimeout = timeouts.Network.Seconds()
 	o.TLSConfig = a.identity.ServerTLS(a.allowAnonymous, a.roles...)
 }
 

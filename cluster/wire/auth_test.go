@@ -272,7 +272,7 @@ func TestWhatEachRoleMayRequest(t *testing.T) {
 		}},
 	} {
 		for role, c := range controls {
-			testtool.Until(t, "a connection", func() bool { return c.hubs[0].nc.IsConnected() })
+			testtool.Until(t, "a connection", c.hubs[0].isConnected)
 
 			// An allowed request is repeated, because its answer may be late on a busy machine. A forbidden one gets
 			// no answer.
@@ -296,7 +296,7 @@ func TestRostersAreTheCoordinatorsToPublish(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	testtool.Until(t, "a connection", func() bool { return c.hubs[0].nc.IsConnected() && c.hubs[0].nc.FlushTimeout(time.Second) == nil })
+	testtool.Until(t, "a connection", c.hubs[0].isConnected)
 	if err := attacker.Publish(rosterSubject(testJob), []byte(`{"number":{"incarnation":9,"count":9}}`)); err != nil {
 		t.Fatal(err)
 	}

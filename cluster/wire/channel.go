@@ -57,8 +57,7 @@ func newChannel(m *Mesh, index int, firstLinks []*link) *channel {
 	return c
 }
 
-// connect opens the channel's connections, unless they are open. This is delayed until the channel's first exchange,
-// because a job with small gradients uses only channel 0, and need not open the others.
+// connect opens the channel's connections, unless they are open. c.exchanging is held.
 func (c *channel) connect(ctx context.Context) error {
 	if c.conns != nil || c.ended.Load() {
 		return nil

@@ -6,6 +6,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"carillon/internal/timeouts"
+
+	"github.com/nats-io/nats.go"
 )
 
 // rawConn is a TCP connection that can be aborted during a write. nats.go holds its own
@@ -14,13 +18,14 @@ import (
 // of the failed read or write.
 type rawConn struct {
 	net.Conn
-	once    sync.Once
-	onError func(error) // called once, at the first error; must not block
+	dialer *abortableDialer
+	once   sync.Once
 }
 
 // Read implements net.Conn, and passes the connection's first error to onError.
 func (c *rawConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
+	c.dialer.received.Add(uint64(n))
 	if err != nil {
 		c.reportError(err)
 	}
@@ -36,7 +41,7 @@ func (c *rawConn) Write(p []byte) (int, error) {
 	return n, err
 }
 
-func (c *rawConn) reportError(err error) { c.once.Do(func() { c.onError(err) }) }
+func (c *rawConn) reportError(err error) { c.once.Do(func() { c.dialer.onError(err) }) }
 
 // abort makes all reads and writes fail, also those under way.
 func (c *rawConn) abort() {
@@ -44,53 +49,73 @@ func (c *rawConn) abort() {
 	c.Close()
 }
 
-// abortableDialer dials for nats.go and keeps the latest connection, so that abort can
-// end it.
+// abortableDialer makes one connection for nats.go, and can end it at any time, even while it is being made.
 type abortableDialer struct {
-	timeout time.Duration
-	onError func(error)
-	made    atomic.Uint64 // how many connections were made
+	onError  func(error)   // called once, at the connection's first error; must not block
+	received atomic.Uint64 // bytes read from the connection
+	conn     atomic.Pointer[rawConn]
 
-	mu      sync.Mutex // guards the fields below
-	conn    *rawConn
-	aborted bool
+	ctx    context.Context // ends with abort
+	cancel context.CancelFunc
+}
+
+func newDialer(onError func(error)) *abortableDialer {
+	ctx, cancel := context.WithCancel(context.Background())
+	return &abortableDialer{onError: onError, ctx: ctx, cancel: cancel}
+}
+
+// connect opens a NATS connection that does not reconnect. It gives up when ctx ends.
+func (d *abortableDialer) connect(ctx context.Context, url string, opts ...nats.Option) (*nats.Conn, error) {
+	stop := context.AfterFunc(ctx, d.abort)
+	defer stop()
+
+	defaults := []nats.Option{
+		ignoreErrors,
+		nats.NoReconnect(),
+		nats.SetCustomDialer(d),
+		nats.SkipHostLookup(), // The lookup of nats.go cannot be interrupted.
+		nats.Timeout(timeouts.Network),
+		nats.FlusherTimeout(timeouts.Network),
+	}
+	nc, err := nats.Connect(url, append(defaults, opts...)...)
+	if err != nil {
+		d.abort()
+		return nil, dialError(err)
+	}
+	return nc, nil
 }
 
 // Dial implements nats.CustomDialer.
 func (d *abortableDialer) Dial(network, addr string) (net.Conn, error) {
-	raw, err := net.DialTimeout(network, addr, d.timeout)
+	raw, err := (&net.Dialer{Timeout: timeouts.Network}).DialContext(d.ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}
 
-	d.made.Add(1)
-	c := &rawConn{Conn: raw, onError: d.onError}
-
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.aborted {
+	c := &rawConn{Conn: raw, dialer: d}
+	d.conn.Store(c)
+	if err := d.ctx.Err(); err != nil {
 		c.abort()
-		return nil, context.Canceled
+		return nil, err
 	}
-	d.conn = c
 	return c, nil
 }
 
-// disconnect ends the connection. nats.go may dial again.
-func (d *abortableDialer) disconnect() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.conn != nil {
-		d.conn.abort()
+// abort ends the connection, or the attempt to make it.
+func (d *abortableDialer) abort() {
+	d.cancel()
+	if c := d.conn.Load(); c != nil {
+		c.abort()
 	}
 }
 
-// abort ends the connection, and all that are dialed later.
-func (d *abortableDialer) abort() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.aborted = true
-	if d.conn != nil {
-		d.conn.abort()
-	}
+// maxPingsOutstanding is the number of unanswered pings after which either side closes a connection to a coordinator.
+const maxPingsOutstanding = int(timeouts.Network / timeouts.Keepalive)
+
+// keepalive is the option for connections to a coordinator. Without pings, a connection would survive an outage of the network, and
+// then be useless until TCP's next retransmission, for up to two minutes. They also keep a NAT's mapping alive.
+func keepalive(o *nats.Options) error {
+	o.PingInterval = timeouts.Keepalive
+	o.MaxPingsOut = maxPingsOutstanding
+	return nil
 }

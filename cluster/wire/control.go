@@ -9,32 +9,16 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"carillon/cluster/pki"
+	"carillon/internal/timeouts"
 	"carillon/internal/wait"
 	"carillon/job"
 	"carillon/train/roster"
-)
-
-const (
-	// redialInterval is the time between two attempts to reach a coordinator.
-	redialInterval = 100 * time.Millisecond
-	// maxRedialInterval caps the backoff when a coordinator keeps refusing this process.
-	maxRedialInterval = 5 * time.Second
-	// redialTimeout limits one attempt to connect.
-	redialTimeout = 500 * time.Millisecond
-	// heartbeatTimeout is how long one coordinator may take to reply to a heartbeat before the next coordinator is
-	// tried. It is short, so that a frozen leader leaves time to try the others before the caller's deadline.
-	heartbeatTimeout = 300 * time.Millisecond
-	// requestTimeout is how long one coordinator may take to answer a request, for which Raft may have to
-	// commit an entry.
-	requestTimeout = 5 * time.Second
 )
 
 // ErrNoLeader is returned by SendHeartbeat and Request if no coordinator that can be
@@ -48,10 +32,6 @@ type ControlConfig struct {
 	Self         job.NodeID  // "" if the caller is not a node
 	TLS          *tls.Config // nil: nothing is encrypted
 	Log          *slog.Logger
-
-	// HandshakeTimeout limits the TLS and NATS handshakes of one attempt to connect. The default suits a local
-	// network.
-	HandshakeTimeout time.Duration
 }
 
 // Control holds a process's connections to all coordinators, which reconnect by themselves.
@@ -60,10 +40,13 @@ type Control struct {
 	cfg     ControlConfig
 	name    string // client name at the coordinators' servers
 	hubs    []*hubConn
+	leader  LeaderHint
 	rosters chan roster.Roster
 
-	mu     sync.Mutex // guards the fields below
-	leader int        // index in hubs of the last known leader
+	stop    context.CancelFunc // ends the connections
+	running sync.WaitGroup
+
+	mu     sync.Mutex // guards newest
 	newest job.RosterNumber
 }
 
@@ -74,48 +57,28 @@ func Dial(cfg ControlConfig) (*Control, error) {
 		return nil, errors.New("dial coordinators: no address is given")
 	}
 
+	ctx, stop := context.WithCancel(context.Background())
 	c := &Control{
+		stop:    stop,
 		cfg:     cfg,
 		name:    cmp.Or(string(cfg.Self), clientPrefix+rand.Text()),
 		rosters: make(chan roster.Roster, 1),
 	}
 
 	for _, addr := range cfg.Coordinators {
-		h := &hubConn{addr: addr, dialer: &abortableDialer{timeout: redialTimeout, onError: func(error) {}}}
-		if err := c.dial(h); err != nil {
-			c.Close()
-			return nil, fmt.Errorf("dial coordinator %s: %w", addr, err)
-		}
+		h := &hubConn{addr: addr, tried: make(chan struct{})}
+		opts := append(tlsOptions(cfg.TLS, h.server.store), nats.Name(c.name), nats.CustomInboxPrefix(inboxPrefix(c.name)))
+
 		c.hubs = append(c.hubs, h)
+		c.running.Go(func() { h.run(ctx, opts, c.subscribe) })
 	}
 	return c, nil
 }
 
-func (c *Control) dial(h *hubConn) (err error) {
-	opts := append(tlsOptions(c.cfg.TLS, h.server.store),
-		h.recordErrors(),
-		nats.Name(c.name),
-		nats.CustomInboxPrefix(inboxPrefix(c.name)),
-		nats.SetCustomDialer(h.dialer),
-		nats.FlusherTimeout(redialTimeout),
-		nats.Timeout(cmp.Or(c.cfg.HandshakeTimeout, redialTimeout)),
-		nats.RetryOnFailedConnect(true),
-		nats.MaxReconnects(-1),
-		nats.CustomReconnectDelay(h.redialDelay),
-		nats.ReconnectBufSize(-1),
-		nats.IgnoreAuthErrorAbort(),
-		nats.IgnoreDiscoveredServers(),
-	)
-	h.nc, err = nats.Connect(h.addr, opts...)
-	if err != nil {
-		return err
+func (c *Control) subscribe(nc *nats.Conn) {
+	if c.cfg.Job != "" {
+		_, _ = nc.Subscribe(rosterSubject(c.cfg.Job), c.receiveRoster) // This fails only if the connection has ended.
 	}
-
-	if c.cfg.Job == "" {
-		return nil
-	}
-	_, err = h.nc.Subscribe(rosterSubject(c.cfg.Job), c.receiveRoster)
-	return err
 }
 
 // Rosters returns a channel with the newest published roster. A roster that was not read
@@ -144,8 +107,7 @@ func (c *Control) receiveRoster(m *nats.Msg) {
 	c.rosters <- r
 }
 
-// SendHeartbeat sends a heartbeat to the leader and returns its reply. If no leader is found, it returns ErrNoLeader
-// together with the last reply of a follower. If no coordinator has replied, the reply is the zero value.
+// SendHeartbeat sends a heartbeat to the leader and returns its reply. If no leader is found, the error is ErrNoLeader.
 func (c *Control) SendHeartbeat(ctx context.Context, hb NodeHeartbeat) (NodeReply, error) {
 	hb.Version = Version
 	hb.Error = Shorten(hb.Error, maxErrorSize)
@@ -171,36 +133,36 @@ func (r MachineReply) header() (bool, string, string) { return r.Leader, r.Leade
 
 // sendHeartbeat returns the leader's reply. It returns a follower's refusal only if a majority of the coordinators
 // refuses, so that a single coordinator of a different version cannot make a node exit.
-func sendHeartbeat[Reply heartbeatReply](ctx context.Context, c *Control, subject string, hb any) (Reply, error) {
-	var lastReply Reply
+func sendHeartbeat[Reply heartbeatReply](ctx context.Context, c *Control, subject string, hb any) (none Reply, _ error) {
 	data, err := json.Marshal(hb)
 	if err != nil {
-		return lastReply, fmt.Errorf("encode heartbeat: %w", err)
+		return none, fmt.Errorf("encode heartbeat: %w", err)
 	}
 
-	refusals := 0
-	handleReply := func(text []byte) error {
-		var reply Reply
+	var mu sync.Mutex
+	refusers := map[*hubConn]bool{}
+	addRefusal := func(h *hubConn) (isMajority bool) {
+		mu.Lock()
+		defer mu.Unlock()
+		refusers[h] = true
+		return 2*len(refusers) > len(c.hubs)
+	}
+
+	reply, err := sendToLeader(ctx, c, subject, data, func(from *hubConn, text []byte) (reply Reply, _ error) {
 		if err := json.Unmarshal(text, &reply); err != nil {
-			return fmt.Errorf("parse the reply: %w", err)
+			return reply, fmt.Errorf("parse the reply: %w", err)
 		}
 
-		lastReply = reply
 		isLeader, addr, refused := reply.header()
-		if refused != "" {
-			refusals++
+		if isLeader || (refused != "" && addRefusal(from)) {
+			return reply, nil
 		}
-		majorityRefuses := 2*refusals > len(c.hubs)
-		if !isLeader && !majorityRefuses {
-			return &NotLeaderError{Addr: addr}
-		}
-		return nil
+		return reply, &NotLeaderError{Addr: addr}
+	})
+	if err != nil {
+		return none, fmt.Errorf("heartbeat: %w", err)
 	}
-
-	if err := c.sendToLeader(ctx, heartbeatTimeout, subject, data, handleReply); err != nil {
-		return lastReply, fmt.Errorf("heartbeat: %w", err)
-	}
-	return lastReply, nil
+	return reply, nil
 }
 
 // Request sends a user's request to the leader, and returns the reply. verb selects the handler (see Hub.Handle).
@@ -243,13 +205,10 @@ func (c *Control) Renew(ctx context.Context, machine string, payload []byte) ([]
 
 // requestWithRetry sends a request until a leader has answered or ctx ends.
 func (c *Control) requestWithRetry(ctx context.Context, subject string, payload []byte) (answer []byte, err error) {
-	handleReply := func(reply []byte) (err error) {
-		answer, err = decodeReply(reply)
-		return err
-	}
+	decode := func(_ *hubConn, reply []byte) ([]byte, error) { return decodeReply(reply) }
 
 	for {
-		err = c.sendToLeader(ctx, requestTimeout, subject, payload, handleReply)
+		answer, err = sendToLeader(ctx, c, subject, payload, decode)
 		if !errors.Is(err, ErrNoLeader) {
 			return answer, withCause(ctx, err)
 		}
@@ -260,103 +219,60 @@ func (c *Control) requestWithRetry(ctx context.Context, subject string, payload 
 	}
 }
 
-// RequestAll sends a request to every coordinator, leader or not, and returns the
-// answers and the errors.
+// RequestAll sends a request to every coordinator, leader or not, and returns the answers and the errors. Once one has answered,
+// it waits only briefly for those that are not connected yet.
 func (c *Control) RequestAll(ctx context.Context, callers Callers, verb string, payload []byte) (answers [][]byte, err error) {
-	var reasons errorList
-	for _, h := range c.hubs {
-		h.awaitConnection(ctx)
-		reply, err := h.request(ctx, requestTimeout, controlPrefix+string(callers)+"."+verb, payload)
-		if err != nil {
-			reasons = append(reasons, fmt.Errorf("%s: %w", h.addr, err))
-			continue
+	connecting, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+
+	ask := func(h *hubConn) ([]byte, error) {
+		if _, err := h.session(connecting); err != nil {
+			return nil, err
 		}
 
-		answer, err := decodeReply(reply)
+		reply, err := h.request(ctx, controlPrefix+string(callers)+"."+verb, payload)
 		if err != nil {
-			reasons = append(reasons, fmt.Errorf("%s: %w", h.addr, err))
-			continue
+			return nil, err
 		}
-		answers = append(answers, answer)
+
+		time.AfterFunc(timeouts.Keepalive, giveUp)
+		return decodeReply(reply)
 	}
 
-	if len(reasons) == 0 {
-		return answers, nil
+	replies := make([][]byte, len(c.hubs))
+	errs := make([]error, len(c.hubs))
+	var requests sync.WaitGroup
+	for i, h := range c.hubs {
+		requests.Go(func() { replies[i], errs[i] = ask(h) })
 	}
-	return answers, reasons
+	requests.Wait()
+
+	for i, h := range c.hubs {
+		if errs[i] != nil {
+			errs[i] = fmt.Errorf("%s: %w", h.addr, errs[i])
+			continue
+		}
+		answers = append(answers, replies[i])
+	}
+	return answers, joinErrors(errs)
 }
 
-// sendToLeader sends data to one coordinator after another, starting with the last known leader, and passes each
-// reply to handleReply. It stops when handleReply returns nil or a *RemoteError. A *NotLeaderError that names the
-// leader moves that coordinator to the front. If all coordinators fail, the error is ErrNoLeader.
-func (c *Control) sendToLeader(
-	ctx context.Context, timeout time.Duration, subject string, data []byte, handleReply func([]byte) error,
-) error {
-	sendTo := func(h *hubConn) error {
-		reply, err := h.request(ctx, timeout, subject, data)
-		if err != nil {
-			return err
-		}
-		return handleReply(reply)
-	}
-
-	var reasons errorList
-	untried := c.leaderFirst()
-	redirected := false
-
-	for len(untried) > 0 && ctx.Err() == nil {
-		i := untried[0]
-		untried = untried[1:]
-
-		err := sendTo(c.hubs[i])
+// sendToLeader sends data with AskLeader. decode must fail unless a reply is the leader's.
+func sendToLeader[T any](
+	ctx context.Context, c *Control, subject string, data []byte, decode func(*hubConn, []byte) (T, error),
+) (T, error) {
+	return AskLeader(ctx, &c.leader, len(c.hubs), func(ctx context.Context, i int) (answer T, _ error) {
+		h := c.hubs[i]
+		reply, err := h.request(ctx, subject, data)
 		if err == nil {
-			c.setLeader(i)
-			return nil
+			answer, err = decode(h, reply)
 		}
 
-		var notLeader *NotLeaderError
-		switch {
-		case errors.As(err, &notLeader):
-			// Follow only one redirect, because two coordinators may name each other.
-			leader := c.index(notLeader.Addr)
-			namesOther := leader >= 0 && leader != i
-			if namesOther && !redirected {
-				untried = slices.DeleteFunc(untried, func(k int) bool { return k == leader })
-				untried = slices.Insert(untried, 0, leader)
-				redirected = true
-			}
-		case IsRemote(err):
-			return err
-		case errors.Is(err, context.DeadlineExceeded):
-			// This coordinator may be unreachable, so make the next call start with a different one.
-			c.setLeader((i + 1) % len(c.hubs))
+		if err != nil && !IsRemote(err) {
+			return answer, fmt.Errorf("%s: %w", h.addr, err)
 		}
-		reasons = append(reasons, fmt.Errorf("%s: %w", c.hubs[i].addr, err))
-	}
-	return withCause(ctx, fmt.Errorf("%w (%w)", ErrNoLeader, reasons))
-}
-
-// leaderFirst lists all coordinators, beginning with the last known leader.
-func (c *Control) leaderFirst() []int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	order := make([]int, len(c.hubs))
-	for k := range order {
-		order[k] = (c.leader + k) % len(order)
-	}
-	return order
-}
-
-func (c *Control) setLeader(i int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.leader = i
-}
-
-// index returns the index in c.hubs of the coordinator at addr, or -1.
-func (c *Control) index(addr string) int {
-	plain := func(addr string) string { return strings.TrimPrefix(addr, "nats://") }
-	return slices.IndexFunc(c.hubs, func(h *hubConn) bool { return plain(h.addr) == plain(addr) })
+		return answer, err
+	})
 }
 
 // CloseRevoked ends the connections to revoked coordinators. ControlConfig.TLS must refuse them when
@@ -364,15 +280,13 @@ func (c *Control) index(addr string) int {
 func (c *Control) CloseRevoked(revoked func(pki.Name) bool) {
 	for _, h := range c.hubs {
 		if h.server.isRevoked(revoked) {
-			h.dialer.disconnect()
+			h.disconnect()
 		}
 	}
 }
 
-// Close closes all connections. It never blocks.
+// Close closes all connections. It does not wait for the network.
 func (c *Control) Close() {
-	for _, h := range c.hubs {
-		h.dialer.abort()
-		h.nc.Close()
-	}
+	c.stop()
+	c.running.Wait()
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"carillon/internal/testtool"
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -80,7 +81,7 @@ func dial(t *testing.T, self job.NodeID, coordinators ...string) *Control {
 	return c
 }
 
-// sendUntilAnswered repeats a heartbeat as a node does, because a busy machine may exceed heartbeatTimeout.
+// sendUntilAnswered repeats a heartbeat as a node does.
 func sendUntilAnswered(t *testing.T, c *Control, hb NodeHeartbeat) (reply NodeReply) {
 	t.Helper()
 	testtool.Until(t, "the leader's reply", func() bool {
@@ -103,13 +104,9 @@ func TestHeartbeatsFindTheLeader(t *testing.T) {
 	}
 
 	cluster.leader.Store(-1)
-	testtool.Until(t, "a follower's answer", func() bool {
-		a, err := c.SendHeartbeat(t.Context(), NodeHeartbeat{ID: "n0"})
-		if !errors.Is(err, ErrNoLeader) {
-			t.Fatalf("without a leader: %+v, %v; want %v", a, err, ErrNoLeader)
-		}
-		return a.Version == Version
-	})
+	if a, err := c.SendHeartbeat(t.Context(), NodeHeartbeat{ID: "n0"}); !errors.Is(err, ErrNoLeader) {
+		t.Fatalf("without a leader: %+v, %v; want %v", a, err, ErrNoLeader)
+	}
 
 	cluster.hubs[0].Close()
 	cluster.leader.Store(1)
@@ -141,7 +138,7 @@ func TestRostersArePushedOnceAndInOrder(t *testing.T) {
 	cluster := newTestHubs(t, 3)
 	c := dial(t, "n0", cluster.addrs()...)
 	for _, h := range c.hubs {
-		testtool.Until(t, "a connection", func() bool { return h.nc.IsConnected() && h.nc.FlushTimeout(time.Second) == nil })
+		testtool.Until(t, "a connection", h.isConnected)
 	}
 
 	want := roster.Roster{
@@ -181,7 +178,7 @@ func TestALostControlConnectionIsReportedAtOnce(t *testing.T) {
 			_, err := c.SendHeartbeat(within(t, time.Second), NodeHeartbeat{ID: job.NodeID(c.name)})
 			return err == nil
 		})
-		c.hubs[0].dialer.abort() // The kernel does the same when the process is killed.
+		c.Close() // The kernel does the same when the process is killed.
 		if id == "" {
 			continue // The loss of a user's connection is not reported.
 		}
@@ -218,53 +215,55 @@ func TestControlReconnects(t *testing.T) {
 	testtool.Until(t, "the restarted coordinator answers", sendsHeartbeat)
 }
 
-// A process that a coordinator refuses dials more and more rarely. If the coordinator is down, it
-// dials as often as before.
 func TestRefusedProcessDialsRarely(t *testing.T) {
-	accepts, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer accepts.Close()
-
-	h := &hubConn{dialer: &abortableDialer{timeout: time.Second, onError: func(error) {}}}
-	delay := func(attempt int, addr string) time.Duration {
-		if c, err := h.dialer.Dial("tcp", addr); err == nil {
-			c.Close()
-		}
-		return h.redialDelay(attempt)
-	}
-
-	last := time.Duration(0)
-	for attempt := range 50 {
-		d := delay(attempt+1, accepts.Addr().String())
-		if d < last || (attempt < refusalsPerDoubling && d != redialInterval) {
-			t.Errorf("%v before attempt %d, after %v", d, attempt+1, last)
-		}
-		last = d
-	}
-	if last != maxRedialInterval {
-		t.Errorf("%v before the last attempt, want %v", last, maxRedialInterval)
-	}
-
-	for attempt := range 50 {
-		if d := delay(attempt+1, "127.0.0.1:1"); d != redialInterval {
-			t.Fatalf("%v before attempt %d to reach a coordinator that is down, want %v", d, attempt+1, redialInterval)
+	for refusals, want := range map[int]time.Duration{0: redialInterval, 3: redialInterval, 4: 2 * redialInterval, 999: maxRedialInterval} {
+		if got := redialDelay(refusals); got != want {
+			t.Errorf("%v after %d refusals, want %v", got, refusals, want)
 		}
 	}
 }
 
-// A stopped coordinator uses up only heartbeatTimeout of a heartbeat's time.
-func TestAStoppedCoordinatorIsSkipped(t *testing.T) {
-	cluster := newTestHubs(t, 1)
-	stopped := stoppedServer(t)
-	c := dial(t, "n0", stopped, cluster.hubs[0].Addr())
-	testtool.Until(t, "a connection", func() bool { return c.hubs[1].nc.IsConnected() })
-	testtool.Until(t, "an answer to a heartbeat that went to the stopped one first", func() bool {
-		c.setLeader(0)
-		_, err := c.SendHeartbeat(within(t, 5*time.Second), NodeHeartbeat{ID: "n0"})
-		return err == nil
-	})
+// isConnected reports whether the coordinator answers a ping, and so knows the subscriptions.
+func (h *hubConn) isConnected() bool {
+	s := h.current.Load()
+	return s != nil && s.nc.Flush() == nil
+}
+
+// One coordinator is silent after its handshake, and one before it.
+func TestSilentCoordinatorsDelayNobody(t *testing.T) {
+	t.Parallel()
+	mute, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer mute.Close()
+
+	ctx := within(t, timeouts.Suspect)
+	c := dial(t, "n0", stoppedServer(t), mute.Addr().String(), newTestHubs(t, 1).addrs()[0])
+	if _, err := c.SendHeartbeat(ctx, NodeHeartbeat{ID: "n0"}); err != nil {
+		t.Error(err)
+	}
+
+	c.Close()
+	if ctx.Err() != nil {
+		t.Error("closing has waited for a silent coordinator")
+	}
+}
+
+func TestADeadConnectionIsReplaced(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+
+	first, err := dial(t, "n0", stoppedServer(t)).hubs[0].session(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	select {
+	case <-first.dialer.ctx.Done():
+	case <-time.After(2 * timeouts.Network):
+		t.Error("the connection is still open")
+	}
 }
 
 // stoppedServer greets clients like a NATS server, answers one PING, and then stays
@@ -295,36 +294,16 @@ func stoppedServer(t *testing.T) string {
 	return "nats://" + l.Addr().String()
 }
 
-// A leader that is cut off does not answer. Whoever waits only briefly for an answer asks another
-// coordinator the next time.
-func TestASilentLeaderIsAskedOnce(t *testing.T) {
-	c := dial(t, "", stoppedServer(t), newTestHubs(t, 1).addrs()[0])
-	ask := func(limit time.Duration) (string, error) {
-		ctx, cancel := context.WithTimeout(t.Context(), limit)
-		defer cancel()
-		answer, err := c.Request(ctx, "submit", []byte("job"))
-		return string(answer), err
-	}
-
-	testtool.Until(t, "both connections", func() bool { return c.hubs[0].nc.IsConnected() && c.hubs[1].nc.IsConnected() })
-	if answer, err := ask(50 * time.Millisecond); err == nil {
-		t.Fatalf("the silent coordinator has answered %q", answer)
-	}
-	if answer, err := ask(requestTimeout - time.Second); answer != "got job" {
-		t.Errorf("%q, %v; want the second coordinator's answer", answer, err)
-	}
-}
-
 // Another version may have other fields, and other types.
 func TestHeartbeatOfAnotherVersionIsRefused(t *testing.T) {
 	h := serve(t)
 	h.HandleHeartbeat(func(hb NodeHeartbeat) NodeReply { return NodeReply{Leader: true, SavedStep: hb.Step} })
 	c := dial(t, "n0", h.Addr())
-	testtool.Until(t, "a connection", func() bool { return c.hubs[0].nc.IsConnected() })
+	testtool.Until(t, "a connection", c.hubs[0].isConnected)
 
 	for version, want := range map[int]string{Version + 1: "install", Version - 1: "install", Version: "cannot parse"} {
 		hb := fmt.Appendf(nil, `{"version": %d, "id": "n0", "suspects": "other type", "unknown": 1, "step": 7}`, version)
-		reply, err := c.hubs[0].request(t.Context(), testtool.Limit(t), heartbeatSubject("n0"), hb)
+		reply, err := c.hubs[0].request(t.Context(), heartbeatSubject("n0"), hb)
 		var a NodeReply
 		if err != nil || json.Unmarshal(reply, &a) != nil || a.SavedStep == 7 || !strings.Contains(a.Refused, want) {
 			t.Errorf("version %d: got %s, %v", version, reply, err)

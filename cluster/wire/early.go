@@ -18,6 +18,7 @@ const maxEarly = 2 * minWindow
 // upcoming buffers the early frames of a roster for which Form has not finished yet.
 type upcoming struct {
 	number job.RosterNumber
+	base   job.RosterNumber
 	kind   roster.Kind
 	sizes  map[job.NodeID]int // bytes buffered from each member; only members have an entry
 	frames []frame            // the early frames, in order of arrival
@@ -27,7 +28,7 @@ type upcoming struct {
 // handshakes on that roster, because frames are accepted only from the members of registered rosters
 // (cluster/PROTOCOL.md#v11-only-members-speak-for-the-job).
 func (l *Links) Expect(r roster.Roster) {
-	u := &upcoming{number: r.Number, kind: r.Kind, sizes: map[job.NodeID]int{}}
+	u := &upcoming{number: r.Number, base: r.Base, kind: r.Kind, sizes: map[job.NodeID]int{}}
 	for _, m := range r.Members {
 		u.sizes[m.ID] = 0
 	}
@@ -38,7 +39,7 @@ func (l *Links) Expect(r roster.Roster) {
 }
 
 // expect registers u, unless it is known or obsolete, and drops the rosters that u replaces. This leaves at most one
-// forced and one planned roster. l.mu is held.
+// forced roster, one planned roster, and its base. l.mu is held.
 func (l *Links) expect(u *upcoming) {
 	if l.mesh != nil && !l.mesh.number.Less(u.number) {
 		return
@@ -52,10 +53,11 @@ func (l *Links) expect(u *upcoming) {
 	l.upcoming = append(slices.DeleteFunc(l.upcoming, u.replaces), u)
 }
 
-// replaces reports whether u makes old obsolete: a forced roster cancels all earlier rosters, and there is
-// only one planned roster at a time.
+// replaces reports whether u makes old obsolete. A forced roster cancels all earlier rosters. A planned roster replaces earlier plans,
+// but not its own base, on which this node may still be connecting.
 func (u *upcoming) replaces(old *upcoming) bool {
-	return old.number.Less(u.number) && (u.kind == roster.Forced || old.kind == roster.Planned)
+	isOtherPlan := old.kind == roster.Planned && old.number != u.base
+	return old.number.Less(u.number) && (u.kind == roster.Forced || isOtherPlan)
 }
 
 // keepEarly buffers a frame for an upcoming roster. It refuses frames of non-members, and frames beyond maxEarly.

@@ -9,12 +9,10 @@ import (
 	"time"
 
 	"carillon/allreduce"
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/train/roster"
 )
-
-// flushTimeout is how long a removed peer may take to receive what was sent to it.
-const flushTimeout = time.Second
 
 // maxMembers is the largest roster whose ranks fit into the uint16 of a frame's trailer.
 const maxMembers = 1 << 16
@@ -27,7 +25,7 @@ const maxMembers = 1 << 16
 // even if it broke before Form returned. It runs in a goroutine of the connection, and must
 // not block or call Links.
 //
-// Form waits at most three seconds for each peer, or until ctx ends. Its error contains an *allreduce.PeerError for
+// Form gives up on a silent peer after timeouts.Network, or when ctx ends. Its error contains an *allreduce.PeerError for
 // each unreachable peer. After an error, Form may be retried with the same roster number. After a success, the next
 // call needs a higher roster number.
 func (l *Links) Form(ctx context.Context, number job.RosterNumber, peers []Peer, onBroken func(job.NodeID, error)) (*Mesh, error) {
@@ -111,7 +109,7 @@ func (l *Links) flushAndClose(conn *link) {
 	conn.setOnBroken(nil)
 	l.closing[conn] = true
 	l.closers.Go(func() {
-		_ = conn.nc.FlushTimeout(flushTimeout) // The peer may be dead.
+		_ = conn.nc.FlushTimeout(timeouts.Network) // The peer may be dead.
 		conn.close()
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -148,18 +146,15 @@ func (l *Links) connectAll(ctx context.Context, self int, peers []Peer, channel 
 	return links, joinErrors(errs)
 }
 
-// answerTimeout is how long a peer may take to answer on an open connection.
-const answerTimeout = time.Second
-
 // probe repeats the version handshake on an open connection, and reports whether the peer replies. This detects a
 // half-open connection, which TCP keeps for many minutes after a network failure.
 func (l *Links) probe(ctx context.Context, conn *link) bool {
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Suspect)
 	defer cancel()
 
 	// The handshake may get stuck behind a blocked write of the previous roster. ctx cannot interrupt that, so abort the
-	// connection after writeTimeout.
-	stuck := time.AfterFunc(writeTimeout, func() { conn.abort(errAbortedWrite) })
+	// connection when the time is up.
+	stuck := time.AfterFunc(timeouts.Suspect, func() { conn.abort(errAbortedWrite) })
 	defer stuck.Stop()
 
 	return conn.handshake(ctx, handshakeSubject(l.cfg.Job, conn.peer.ID, l.cfg.Self)) == nil

@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"sync"
 
+	"carillon/internal/timeouts"
+
 	"github.com/nats-io/nats.go"
 )
 
@@ -59,7 +61,7 @@ func (h *handlers) subscribe(nc *nats.Conn, subject string, fn func(*nats.Msg)) 
 		return sub
 	}
 
-	if err := nc.FlushTimeout(writeTimeout); err != nil {
+	if err := nc.FlushTimeout(timeouts.Network); err != nil {
 		h.logSubscribeError(subject, err)
 	}
 	return sub

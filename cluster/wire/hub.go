@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"carillon/cluster/pki"
+	"carillon/internal/timeouts"
 	"carillon/internal/version"
 	"carillon/job"
 	"carillon/train/roster"
@@ -18,23 +20,25 @@ import (
 
 // HubConfig configures a Hub. Listen and Log are required.
 type HubConfig struct {
-	Listen    string        // host:port; a restarted coordinator keeps its port
-	Advertise string        // host at which others reach this server; "": Listen's host
-	Identity  *pki.Identity // nil disables TLS, which is allowed only on loopback addresses
-	AllowJoin bool          // machines without a certificate may request one
-	Log       *slog.Logger
+	Listen       string        // host:port; a restarted coordinator keeps its port
+	Advertise    string        // host at which others reach this server; "": Listen's host, or detected
+	Coordinators []string      // their URLs; needed only to detect that host
+	Identity     *pki.Identity // nil disables TLS, which is allowed only on loopback addresses
+	AllowJoin    bool          // machines without a certificate may request one
+	Log          *slog.Logger
 }
 
 // Hub is a coordinator's embedded NATS server, to which nodes, users and other coordinators connect. It also relays
 // messages for nodes that cannot accept connections (relay.go). The coordinators' servers do not form a NATS cluster.
 // A Hub is safe for concurrent use.
 type Hub struct {
-	cfg      HubConfig
-	auth     *authenticator
-	srv      *server.Server
-	nc       *nats.Conn // in-process connection to the clients' account
-	events   *nats.Conn // in-process connection to the server's system account
-	handlers handlers
+	cfg        HubConfig
+	auth       *authenticator
+	srv        *server.Server
+	advertiser *advertiser
+	nc         *nats.Conn // in-process connection to the clients' account
+	events     *nats.Conn // in-process connection to the server's system account
+	handlers   handlers
 
 	mu           sync.Mutex // guards the fields below
 	onHeartbeat  func(NodeHeartbeat) NodeReply
@@ -60,12 +64,19 @@ func Serve(cfg HubConfig) (*Hub, error) {
 		// A node whose messages this server relays may be a slow consumer. Close its connection only if it reads
 		// nothing at all.
 		o.WriteTimeout = server.WriteTimeoutPolicyRetry
+
+		o.PingInterval = timeouts.Keepalive
+		o.MaxPingsOut = maxPingsOutstanding
 	})
 	if err != nil {
 		return nil, err
 	}
 
 	h := &Hub{cfg: cfg, auth: auth, srv: srv, handlers: handlers{log: cfg.Log, refusals: auth.refusals}}
+	if h.advertiser, err = newAdvertiser(srv, cfg.Advertise, cfg.Coordinators); err != nil {
+		h.Close()
+		return nil, err
+	}
 	if err := h.connect(); err != nil {
 		h.Close()
 		return nil, fmt.Errorf("connect to this process's server: %w", err)
@@ -83,7 +94,7 @@ func (h *Hub) connect() (err error) {
 		nats.Timeout(startTimeout),
 		ignoreErrors,
 		nats.NoReconnect(),
-		nats.FlusherTimeout(writeTimeout),
+		nats.FlusherTimeout(timeouts.Network),
 	}
 
 	if h.nc, err = nats.Connect("", append(opts, nats.Token(h.auth.secret))...); err != nil {
@@ -141,7 +152,7 @@ func (h *Hub) Refused() uint64 { return h.auth.Refused() }
 func (h *Hub) Refuse(kind string, from job.NodeID) { h.auth.refusals.add(kind, from) }
 
 // Addr returns the URL of the hub's server, for Dial.
-func (h *Hub) Addr() string { return advertisedURL(h.srv, h.cfg.Advertise) }
+func (h *Hub) Addr() string { return h.advertiser.url() }
 
 // HandleHeartbeat sets the function that answers heartbeats, one at a time.
 func (h *Hub) HandleHeartbeat(fn func(NodeHeartbeat) NodeReply) {
@@ -352,7 +363,15 @@ func (h *Hub) receiveDisconnect(m *nats.Msg) {
 	h.mu.Lock()
 	fn := h.onDisconnect
 	h.mu.Unlock()
-	if id := job.NodeID(event.Client.Name); fn != nil && h.isNode(event.Client.User, id) {
+
+	id := job.NodeID(event.Client.Name)
+	if fn == nil || !h.isNode(event.Client.User, id) {
+		return
+	}
+
+	// A silent node may be alive. And after an outage, a node's new connection can arrive before the end of its old one.
+	wasSilent := event.Reason == server.StaleConnection.String()
+	if !wasSilent && !slices.Contains(h.Nodes(), id) {
 		fn(id)
 	}
 }

@@ -5,23 +5,32 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"carillon/cluster/pki"
+	"carillon/internal/timeouts"
 	"carillon/internal/wait"
 )
 
-// hubConn is a connection to one coordinator.
+// hubConn keeps a connection to one coordinator. It does not leave reconnecting to nats.go, which holds its lock while it dials, so
+// that every call would wait for a coordinator that is silent.
 type hubConn struct {
-	addr       string
-	nc         *nats.Conn
-	dialer     *abortableDialer
-	lastError  atomic.Pointer[error] // why the coordinator could not be reached
-	server     serverName
-	madeAtLoss uint64 // how many TCP connections the dialer had opened when the last working one was lost
+	addr      string
+	current   atomic.Pointer[hubSession] // the newest connection, which may have ended; nil before the first
+	lastError atomic.Pointer[error]      // why the coordinator could not be reached
+	tried     chan struct{}              // closed when the first attempt to connect has ended
+	server    serverName
+}
+
+// hubSession is one connection to a coordinator.
+type hubSession struct {
+	nc     *nats.Conn
+	dialer *abortableDialer // its context ends with the connection
 }
 
 // serverName remembers the name in the server's certificate from the last TLS handshake. It is used instead of
@@ -41,6 +50,11 @@ func (n *serverName) isRevoked(revoked func(pki.Name) bool) bool {
 }
 
 const (
+	// redialInterval is the time between two attempts to reach a coordinator.
+	redialInterval = timeouts.MinHeartbeatInterval
+	// maxRedialInterval caps the backoff when a coordinator keeps refusing this process.
+	maxRedialInterval = timeouts.Network / 2
+
 	// refusalsPerDoubling is the number of consecutive refusals after which the redial delay doubles. It is more than
 	// one, because a busy coordinator may refuse a few connections.
 	refusalsPerDoubling = 4
@@ -48,75 +62,82 @@ const (
 	maxDoublings = 10
 )
 
-// redialDelay returns the pause before an attempt to connect. Attempts count from 1 after each lost connection.
-// The pause stays short while a coordinator is down, because it may be back at any moment. The pause grows
-// while a coordinator accepts connections, but refuses this process.
-func (h *hubConn) redialDelay(attempt int) time.Duration {
-	made := h.dialer.made.Load()
-	if attempt == 1 {
-		h.madeAtLoss = made
-	}
-
-	// Each TCP connection opened since the loss has reached the coordinator, but has failed in the handshake.
-	refusals := made - h.madeAtLoss
-	doublings := min(refusals/refusalsPerDoubling, maxDoublings)
-	return min(redialInterval<<doublings, maxRedialInterval)
+// redialDelay returns the pause before an attempt to connect. It stays short while a coordinator is down, because it may be back at
+// any moment. It grows while a coordinator accepts TCP connections, but refuses this process.
+func redialDelay(refusals int) time.Duration {
+	return min(redialInterval<<min(refusals/refusalsPerDoubling, maxDoublings), maxRedialInterval)
 }
 
-// recordErrors returns an option that makes nats.go store its errors in h.lastError, instead of printing them.
-func (h *hubConn) recordErrors() nats.Option {
-	return func(o *nats.Options) error {
-		o.AsyncErrorCB = func(_ *nats.Conn, _ *nats.Subscription, err error) { h.lastError.Store(&err) }
-		o.ReconnectErrCB = func(_ *nats.Conn, err error) { h.lastError.Store(&err) }
-		return nil
-	}
-}
+// run keeps the coordinator connected until ctx ends. It calls subscribe with each new connection.
+func (h *hubConn) run(ctx context.Context, opts []nats.Option, subscribe func(*nats.Conn)) {
+	markTried := sync.OnceFunc(func() { close(h.tried) })
+	defer markTried()
 
-// connectTimeout is how long RequestAll waits for each connection.
-const connectTimeout = time.Second
+	for refusals := 0; ctx.Err() == nil; wait.Sleep(ctx, redialDelay(refusals), nil) {
+		dialer := newDialer(func(error) {})
+		onClose := nats.ClosedHandler(func(*nats.Conn) { dialer.abort() })
 
-func (h *hubConn) awaitConnection(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
+		nc, err := dialer.connect(ctx, h.addr, slices.Concat(opts, []nats.Option{keepalive, onClose})...)
+		if err != nil {
+			h.lastError.Store(&err)
+			markTried()
 
-	for !h.nc.IsConnected() {
-		if !wait.Sleep(ctx, connectTimeout/50, nil) {
-			return
+			refusals++
+			if isDown := dialer.conn.Load() == nil; isDown {
+				refusals = 0
+			}
+			continue
 		}
+
+		subscribe(nc)
+		h.current.Store(&hubSession{nc: nc, dialer: dialer})
+		h.lastError.Store(nil)
+		markTried()
+		refusals = 0
+
+		select {
+		case <-dialer.ctx.Done():
+		case <-ctx.Done():
+		}
+		dialer.abort()
+		nc.Close()
 	}
 }
 
-// notConnectedError returns an error with the reason, if it is known.
-func (h *hubConn) notConnectedError() error {
+// session returns the open connection. It waits only for the first attempt to connect.
+func (h *hubConn) session(ctx context.Context) (*hubSession, error) {
+	select {
+	case <-h.tried:
+	case <-ctx.Done():
+	}
+
+	if s := h.current.Load(); s != nil && s.dialer.ctx.Err() == nil {
+		return s, nil
+	}
 	if err := h.lastError.Load(); err != nil {
-		return fmt.Errorf("not connected: %w", *err)
+		return nil, fmt.Errorf("not connected: %w", *err)
 	}
-	return errors.New("not connected")
+	return nil, errors.New("not connected")
 }
 
-// request sends one request, and waits at most timeout, even if the coordinator does not read. If the
-// connection breaks, request fails at once, because the answer would never come.
-func (h *hubConn) request(ctx context.Context, timeout time.Duration, subject string, data []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+// disconnect ends the open connection, if there is one. run then dials again.
+func (h *hubConn) disconnect() {
+	if s := h.current.Load(); s != nil {
+		s.dialer.abort()
+	}
+}
+
+// request sends one request, and waits for the answer for at most timeouts.Network. If the connection breaks, it fails at once.
+func (h *hubConn) request(ctx context.Context, subject string, data []byte) ([]byte, error) {
+	s, err := h.session(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Network)
 	defer cancel()
 
-	broken := h.nc.StatusChanged(nats.RECONNECTING, nats.CLOSED)
-	monitorDone := make(chan struct{})
-	go func() {
-		defer close(monitorDone)
-		if _, ok := <-broken; ok {
-			cancel()
-		}
-	}()
-	defer func() {
-		h.nc.RemoveStatusListener(broken) // This closes the channel.
-		<-monitorDone
-	}()
-
-	if !h.nc.IsConnected() {
-		return nil, h.notConnectedError()
-	}
-	msg, err := h.nc.RequestWithContext(ctx, subject, data)
+	msg, err := s.nc.RequestWithContext(ctx, subject, data)
 	if err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"carillon/internal/timeouts"
 	"carillon/job"
 )
 
@@ -35,9 +36,6 @@ func (p Peer) noRespondersReason() string {
 // matter, or notice that the connection has ended.
 var ignoreErrors = nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})
 
-// dialTimeout limits one attempt to connect.
-const dialTimeout = 2 * time.Second
-
 // link is a connection to another node, or to the coordinator through which it is
 // reached. It does not reconnect.
 type link struct {
@@ -56,25 +54,13 @@ type link struct {
 // protocol version. The link breaks if a write blocks for longer than maxBlocked.
 func dialLink(ctx context.Context, cfg Config, peer Peer, maxBlocked time.Duration) (*link, error) {
 	l := &link{peer: peer}
-	l.dialer = &abortableDialer{timeout: dialTimeoutFor(ctx), onError: l.handleError}
-	stop := context.AfterFunc(ctx, l.dialer.abort)
-	defer stop()
+	l.dialer = newDialer(l.handleError)
 
 	url, opts := cfg.dialOptions(peer)
-	opts = append(opts,
-		nats.CustomInboxPrefix(peerInboxPrefix(cfg.Self, peer.ID)),
-		ignoreErrors,
-		nats.NoEcho(),
-		nats.NoReconnect(),
-		nats.ReconnectBufSize(-1),
-		nats.Timeout(l.dialer.timeout),
-		nats.FlusherTimeout(maxBlocked),
-		nats.SetCustomDialer(l.dialer),
-	)
-	nc, err := nats.Connect(url, opts...)
+	opts = append(opts, nats.CustomInboxPrefix(peerInboxPrefix(cfg.Self, peer.ID)), nats.NoEcho(), nats.FlusherTimeout(maxBlocked))
+	nc, err := l.dialer.connect(ctx, url, opts...)
 	if err != nil {
-		l.dialer.abort()
-		return nil, withCause(ctx, fmt.Errorf("connect to %s at %s: %w", peer.ID, peer.Addr, dialError(err)))
+		return nil, withCause(ctx, fmt.Errorf("connect to %s at %s: %w", peer.ID, peer.Addr, err))
 	}
 	l.nc = nc
 
@@ -87,7 +73,7 @@ func dialLink(ctx context.Context, cfg Config, peer Peer, maxBlocked time.Durati
 
 // handshake requests the peer's version, and measures the round trip.
 func (l *link) handshake(ctx context.Context, subject string) error {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Network)
 	defer cancel()
 
 	start := time.Now()
@@ -159,11 +145,13 @@ func (l *link) close() {
 	l.nc.Close()
 }
 
-// dialTimeoutFor returns dialTimeout, shortened to ctx's deadline. It adds a small margin, so that ctx expires first
-// and the caller sees ctx's error.
-func dialTimeoutFor(ctx context.Context) time.Duration {
-	if deadline, ok := ctx.Deadline(); ok {
-		return max(0, min(dialTimeout, time.Until(deadline))) + 50*time.Millisecond
-	}
-	return dialTimeout
+// abortIfSilent breaks the link unless anything arrives on it within timeouts.Network, or stop is called. The next request then
+// gets a new connection, and does not wait for TCP's retransmission after an outage.
+func (l *link) abortIfSilent() (stop func() bool) {
+	before := l.dialer.received.Load()
+	return time.AfterFunc(timeouts.Network, func() {
+		if l.dialer.received.Load() == before {
+			l.dialer.abort()
+		}
+	}).Stop
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,6 +18,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/cluster/pki"
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/job/rng"
 )
@@ -28,14 +28,15 @@ var errClosed = errors.New("closed")
 
 // Config configures Links. All fields are required unless their comment says otherwise.
 type Config struct {
-	Job       job.ID
-	Self      job.NodeID
-	Listen    string        // address of the node's own server; "127.0.0.1:0": any free port on loopback
-	Advertise string        // host at which others reach the node; "": Listen's host
-	Hubs      []string      // optional coordinator URLs; if set, one of them relays for the node, which opens no port
-	OnHubLost func(error)   // called when the connection to that coordinator ends; must not block; may be nil
-	Identity  *pki.Identity // nil disables TLS, which is allowed only on loopback addresses
-	Log       *slog.Logger
+	Job          job.ID
+	Self         job.NodeID
+	Listen       string        // address of the node's own server; "127.0.0.1:0": any free port on loopback
+	Advertise    string        // host at which others reach the node; "": Listen's host, or detected
+	Coordinators []string      // their URLs; needed only to detect that host
+	Hubs         []string      // optional coordinator URLs; if set, one of them relays for the node, which opens no port
+	OnHubLost    func(error)   // called when the connection to that coordinator ends; must not block; may be nil
+	Identity     *pki.Identity // nil disables TLS, which is allowed only on loopback addresses
+	Log          *slog.Logger
 }
 
 // Links manages a node's connections to and from other nodes. Incoming messages arrive at the node's embedded NATS
@@ -45,9 +46,10 @@ type Links struct {
 	jobHash uint64 // hash of the job's id in frames
 	auth    *authenticator
 
-	srv     *server.Server // the node's own server; nil if Config.Hubs is set
-	nc      *nats.Conn     // the connection to srv, or to the coordinator's server
-	readers []*nats.Conn   // the connections that receive frames: one per channel with srv, otherwise only nc
+	srv        *server.Server // the node's own server; nil if Config.Hubs is set
+	advertiser *advertiser    // knows the URL of srv
+	nc         *nats.Conn     // the connection to srv, or to the coordinator's server
+	readers    []*nats.Conn   // the connections that receive frames: one per channel with srv, otherwise only nc
 
 	// These fields are used only if Config.Hubs is set.
 	addr string     // this node's address at the coordinator
@@ -130,6 +132,10 @@ func (l *Links) listen() (err error) {
 	if l.srv, err = startServer(l.cfg.Listen, l.auth, l.cfg.Log, nil); err != nil {
 		return err
 	}
+	if l.advertiser, err = newAdvertiser(l.srv, l.cfg.Advertise, l.cfg.Coordinators); err != nil {
+		stopServer(l.srv)
+		return err
+	}
 
 	for range allreduce.Channels {
 		nc, err := nats.Connect("",
@@ -139,7 +145,7 @@ func (l *Links) listen() (err error) {
 			ignoreErrors,
 			nats.Name(string(l.cfg.Self)),
 			nats.NoReconnect(),
-			nats.FlusherTimeout(writeTimeout),
+			nats.FlusherTimeout(timeouts.Network),
 		)
 		if err != nil {
 			stopServer(l.srv) // This also ends the connections made so far.
@@ -215,19 +221,7 @@ func (l *Links) Addr() string {
 	if l.srv == nil {
 		return l.addr
 	}
-	return advertisedURL(l.srv, l.cfg.Advertise)
-}
-
-// advertisedURL returns a server's URL. A non-empty host replaces the IP address on which the server listens.
-func advertisedURL(srv *server.Server, host string) string {
-	addr, ok := srv.Addr().(*net.TCPAddr)
-	if !ok {
-		return "" // The server is being stopped.
-	}
-	if host == "" {
-		host = addr.IP.String()
-	}
-	return "nats://" + net.JoinHostPort(host, strconv.Itoa(addr.Port))
+	return l.advertiser.url()
 }
 
 // Close ends the mesh and all connections, waits for running handlers, which must not

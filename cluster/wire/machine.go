@@ -47,6 +47,9 @@ type MachineReply struct {
 	LeaderAddr string   `json:"leader_addr,omitempty"` // "" if it is not known
 	Revoked    []string `json:"revoked,omitempty"`     // revoked certificates, as role/name
 
+	// Interval is the shortest time until the next heartbeat, which grows with the cluster.
+	Interval time.Duration `json:"interval,omitempty"`
+
 	Job       *JobInfo `json:"job,omitempty"`        // the job that the machine should work for; nil: none
 	Refused   string   `json:"refused,omitempty"`    // why the machine gets no job
 	NameTaken bool     `json:"name_taken,omitempty"` // the reason for Refused is that another machine has the same name

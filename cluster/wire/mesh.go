@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"golang.org/x/sync/errgroup"
+
 	"carillon/allreduce"
 	"carillon/job"
 )
@@ -25,8 +27,9 @@ type Mesh struct {
 	channels [allreduce.Channels]*channel
 
 	bytes  atomic.Uint64
-	lost   []atomic.Bool // whether onBroken was called, by rank
-	closed atomic.Bool   // whether Close was called, after which onBroken is not called
+	frames []atomic.Uint64 // number of frames received, by rank
+	lost   []atomic.Bool   // whether onBroken was called, by rank
+	closed atomic.Bool     // whether Close was called, after which onBroken is not called
 }
 
 // newMesh returns the mesh of a roster. firstLinks holds the links of channel 0, by rank.
@@ -37,6 +40,7 @@ func newMesh(l *Links, number job.RosterNumber, rank int, peers []Peer, firstLin
 		rank:     rank,
 		peers:    peers,
 		onBroken: onBroken,
+		frames:   make([]atomic.Uint64, len(peers)),
 		lost:     make([]atomic.Bool, len(peers)),
 	}
 	for i := range m.channels {
@@ -57,6 +61,23 @@ func (m *Mesh) ID(rank int) job.NodeID { return m.peers[rank].ID }
 // BytesSent returns the bytes of all frames sent so far, with trailers and
 // acknowledgements, but without NATS's few bytes per frame.
 func (m *Mesh) BytesSent() uint64 { return m.bytes.Load() }
+
+// Received returns how many frames have arrived from a member.
+func (m *Mesh) Received(rank int) uint64 { return m.frames[rank].Load() }
+
+// Connect opens the first n channels; Form has opened only one. A channel that is not open connects at its first exchange, when the
+// others may already fill the link. The error is like that of Form.
+func (m *Mesh) Connect(ctx context.Context, n int) error {
+	var channels errgroup.Group
+	for _, c := range m.channels[:n] {
+		channels.Go(func() error {
+			c.exchanging.Lock()
+			defer c.exchanging.Unlock()
+			return c.connect(ctx)
+		})
+	}
+	return channels.Wait()
+}
 
 // Begin starts a round of a training step. A round is one collective operation, such as the all-reduce of a gradient
 // bucket. Buffered frames of earlier rounds are dropped. The pair (step, round) must never decrease, and repeating the

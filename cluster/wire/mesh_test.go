@@ -33,6 +33,13 @@ func TestExchangeDeliversEveryMessageToItsRank(t *testing.T) {
 
 				noErrors(t, everyRank(n, func(r int) error {
 					for step := range 2 {
+						if err := meshes[r].Connect(t.Context(), allreduce.ChannelsFor(tt.params, 2)); err != nil {
+							return err
+						}
+						if got := len(meshes[r].links.frameLinks); got != tt.connections {
+							t.Errorf("%d parameters: %d connections before the all-reduce, want %d", tt.params, got, tt.connections)
+						}
+
 						meshes[r].Begin(uint64(step+1), 0)
 						out := make([][]byte, n)
 						for i := range n {
@@ -400,6 +407,13 @@ func TestALargeSumTakesAllChannels(t *testing.T) {
 	} {
 		sums := make([][]int32, 2)
 		noErrors(t, everyRank(2, func(r int) (err error) {
+			if err := meshes[r].Connect(t.Context(), allreduce.ChannelsFor(tt.params, 2)); err != nil {
+				return err
+			}
+			if got := len(meshes[r].links.frameLinks); got != tt.connections {
+				t.Errorf("%d parameters: %d connections before the all-reduce, want %d", tt.params, got, tt.connections)
+			}
+
 			meshes[r].Begin(uint64(step+1), 0)
 			sums[r], _, err = sumLanes(within(t, time.Minute), meshes[r], allreduce.Auto, tt.params, 2)
 			return err
@@ -410,7 +424,11 @@ func TestALargeSumTakesAllChannels(t *testing.T) {
 		}
 	}
 
-	meshes[0].links.frameLinks[route{meshes[0].peers[1], allreduce.Channels - 1}].dialer.disconnect()
+	if last := meshes[0].channels[allreduce.Channels-1]; last.out[1].sequence == 0 {
+		t.Error("nothing was sent on the last channel")
+	}
+
+	meshes[0].links.frameLinks[route{meshes[0].peers[1], allreduce.Channels - 1}].dialer.abort()
 	_, err := meshes[0].Exchange(within(t, time.Minute), hop0, make([][]byte, 2), []int{1}, anySize)
 	if !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n1-a"}) {
 		t.Errorf("after the last channel broke: %v; want an error that names n1-a", err)

@@ -13,7 +13,7 @@ import (
 
 // Version is the version of all messages between nodes and coordinators, and of frames.
 // Processes with different versions refuse each other.
-const Version = 10
+const Version = 11
 
 // FullState is a special value of StoredChunk.Index. Such an entry does not report a chunk. It tells the leader that
 // the sender holds the whole training state, of Size bytes, and can upload any chunk of it on request.
@@ -67,10 +67,11 @@ type NodeHeartbeat struct {
 	Holding   uint64 `json:"holding,omitempty"`    // the step after which rank 0 is waiting for a joining node
 	JoinAfter uint64 `json:"join_after,omitempty"` // the step after which this node joins
 
-	Suspects    []job.NodeID     `json:"suspects,omitempty"`    // the nodes that the sender blames for Failed
-	Following   job.RosterNumber `json:"following,omitzero"`    // the roster that a joining node has (nearly) caught up with
-	Unreachable []job.NodeID     `json:"unreachable,omitempty"` // the members that a joining node cannot reach
-	NeedsPause  time.Duration    `json:"needs_pause,omitempty"` // how long the members must pause so that this node can catch up
+	Suspects    []job.NodeID     `json:"suspects,omitempty"`     // the nodes that the sender blames for Failed
+	Following   job.RosterNumber `json:"following,omitzero"`     // the roster that a joining node has (nearly) caught up with
+	Unreachable []job.NodeID     `json:"unreachable,omitempty"`  // the members that a joining node cannot reach
+	UnreachedBy []job.NodeID     `json:"unreached_by,omitempty"` // the members that cannot reach a joining node
+	NeedsPause  time.Duration    `json:"needs_pause,omitempty"`  // how long the members must pause so that this node can catch up
 
 	Fingerprint string `json:"fingerprint,omitempty"` // the compute backend's fingerprint, in hex
 	XLAFlags    string `json:"xla_flags,omitempty"`   // the user's XLA flags, which are part of the fingerprint
@@ -150,6 +151,9 @@ type NodeReply struct {
 	SavedStep  uint64         `json:"saved_step"`          // step of the newest checkpoint whose evaluation, if due, is recorded
 	LastStep   uint64         `json:"last_step,omitempty"` // the job is complete after this step; early stopping lowers it
 	WantStep   uint64         `json:"want_step,omitempty"` // the step of the checkpoint that WantChunks refers to
+
+	// Interval is the time until the next heartbeat, which grows with the cluster.
+	Interval time.Duration `json:"interval,omitempty"`
 
 	// WantChunks lists the chunks of a checkpoint that the node must store now, even if it has reported them.
 	WantChunks []int `json:"want_chunks,omitempty"`

@@ -52,6 +52,7 @@ func (l *Links) deliver(f frame) {
 	case !l.mesh.sourceMatches(f):
 		l.refuse(f)
 	default:
+		l.mesh.frames[f.source].Add(1)
 		accepted := l.mesh.channels[f.hop.Channel()].accept(f)
 		if !accepted {
 			l.dropped.Add(1)

@@ -1,14 +1,15 @@
 package wire
 
 import (
+	"context"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
 	"carillon/cluster/pki"
+	"carillon/internal/errcode"
 	"carillon/job"
 	"carillon/job/rng"
 )
@@ -26,13 +27,6 @@ const relayScheme = "hub://"
 // prefix tells the two kinds apart.
 const relayPrefix = "@"
 
-// A relayed node pings its coordinator. This detects a dead coordinator, and keeps the NAT mapping of the connection
-// alive.
-const (
-	pingInterval        = 5 * time.Second
-	maxPingsOutstanding = 2
-)
-
 // connectToHub connects to the first reachable coordinator, which then relays this node's messages. The search starts
 // at a hash of the node's name, to spread the nodes over the coordinators. To move a node to a different
 // coordinator, restart it with a rotated list.
@@ -43,18 +37,13 @@ func (l *Links) connectToHub(hubs []string) error {
 		url := hubs[(first+i)%len(hubs)]
 		opts := append(l.cfg.clientOptions(l.hub.store, pki.Coordinator),
 			nats.Name(relayPrefix+string(l.cfg.Self)),
-			ignoreErrors,
-			nats.NoReconnect(),
-			nats.Timeout(dialTimeout),
-			nats.FlusherTimeout(writeTimeout),
-			nats.PingInterval(pingInterval),
-			nats.MaxPingsOutstanding(maxPingsOutstanding),
+			keepalive,
 			nats.ClosedHandler(func(nc *nats.Conn) { l.hubLost(url, nc.LastError()) }),
 		)
 
-		nc, err := nats.Connect(url, opts...)
+		nc, err := newDialer(func(error) {}).connect(context.Background(), url, opts...)
 		if err != nil {
-			errs[i] = fmt.Errorf("connect to the coordinator at %s: %w", url, dialError(err))
+			errs[i] = fmt.Errorf("connect to the coordinator at %s: %w", url, err)
 			continue
 		}
 
@@ -63,7 +52,7 @@ func (l *Links) connectToHub(hubs []string) error {
 		l.addr = relayScheme + strings.TrimPrefix(url, "nats://")
 		return nil
 	}
-	return joinErrors(errs)
+	return errcode.Wrap(errcode.Network, joinErrors(errs))
 }
 
 // leaveRevokedHub closes the connection to the coordinator if it was revoked.
@@ -80,8 +69,8 @@ func (l *Links) hubLost(from string, cause error) {
 	l.mu.Unlock()
 
 	if !closed && l.cfg.OnHubLost != nil {
-		l.cfg.OnHubLost(fmt.Errorf("lost the connection to the coordinator at %s, through which the others reach this node: %v",
-			from, cause))
+		err := fmt.Errorf("lost the connection to the coordinator at %s, through which the others reach this node: %v", from, cause)
+		l.cfg.OnHubLost(errcode.Wrap(errcode.Network, err))
 	}
 }
 

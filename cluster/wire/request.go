@@ -7,6 +7,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"carillon/internal/timeouts"
 	"carillon/job"
 )
 
@@ -41,6 +42,7 @@ func (l *Links) roundTrip(ctx context.Context, to Peer, verb string, payload []b
 		return nil, err
 	}
 
+	keepOpen := conn.abortIfSilent()
 	msg, err := sub.NextMsgWithContext(ctx)
 	if errors.Is(err, nats.ErrNoResponders) {
 		return nil, errNoHandler
@@ -48,6 +50,8 @@ func (l *Links) roundTrip(ctx context.Context, to Peer, verb string, payload []b
 	if err != nil {
 		return nil, withCause(ctx, err)
 	}
+
+	keepOpen()
 	return decodeReply(msg.Data)
 }
 
@@ -77,7 +81,7 @@ func (l *Links) requestLink(ctx context.Context, to Peer, verb string) (*link, e
 		return conn, nil
 	}
 
-	conn, err := dialLink(ctx, l.cfg, to, writeTimeout)
+	conn, err := dialLink(ctx, l.cfg, to, timeouts.Network)
 	if err != nil {
 		return nil, err
 	}

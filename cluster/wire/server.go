@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"carillon/internal/timeouts"
+
 	"github.com/nats-io/nats-server/v2/server"
 )
 
@@ -21,14 +23,10 @@ const (
 	// the reader. The Mesh's flow control keeps frames far below this limit.
 	maxPending = 256 << 20
 
-	// writeTimeout is how long a write may block because the other process does not
-	// read, on both sides of a connection.
-	writeTimeout = 2 * time.Second
-
-	// frameWriteTimeout replaces writeTimeout on the connections that send all-reduce data. It is long because the data
+	// frameWriteTimeout is how long a write of all-reduce data may block. It is long because the data
 	// in flight can exceed the socket's buffer, so writes on a slow but healthy link block for a while. A frozen
 	// member does not cost the whole timeout, because a write is also aborted when its context ends.
-	frameWriteTimeout = time.Minute
+	frameWriteTimeout = 6 * timeouts.Network
 
 	// startTimeout is how long this process's own server may take to start, and to accept the process's own
 	// connections. Only a very busy machine needs more than a moment.
@@ -85,7 +83,7 @@ func serverOptions(addr string, encrypted bool) (*server.Options, error) {
 		NoSystemAccount: true,
 		MaxPayload:      maxPayload,
 		MaxPending:      maxPending,
-		WriteDeadline:   writeTimeout,
+		WriteDeadline:   timeouts.Network,
 	}
 	if port == 0 {
 		opts.Port = server.RANDOM_PORT

@@ -29,8 +29,9 @@ const (
 	StoreUnavailable  Code = "store_unavailable"  // a node cannot open or read the store
 	MachineFault      Code = "machine_fault"      // a machine's disk, driver or ports do not work, or its node is frozen
 	DeviceSetup       Code = "device_setup"       // a job cannot be loaded or compiled on an accelerator
-	Crashed           Code = "crashed"            // a node has ended without a message
+	Crashed           Code = "crashed"            // a node was killed, or has aborted
 	OwnAddress        Code = "own_address"        // a machine cannot detect its own address (wire.ErrOwnAddress)
+	Network           Code = "network"            // a node has no connection to the coordinator that relays for it
 	Offline           Code = "offline"            // offline mode forbids downloading an XLA plugin (xlaplugin.ErrOffline)
 )
 

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"carillon/cluster/pki"
 	"carillon/cluster/wire"
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/train"
 	"carillon/train/nettest"
@@ -21,7 +21,7 @@ type control struct {
 	from                 *nettest.Process
 	job                  job.ID
 	rosters              chan roster.Roster
-	leader               atomic.Int64                       // index of the coordinator that is asked first
+	leader               wire.LeaderHint
 	last                 atomic.Pointer[wire.NodeHeartbeat] // the last heartbeat sent
 	lastMachineHeartbeat atomic.Pointer[wire.MachineHeartbeat]
 
@@ -100,35 +100,29 @@ func (c *control) SendMachineHeartbeat(ctx context.Context, hb wire.MachineHeart
 	})
 }
 
-// sendToLeader tries one coordinator after another, until one says that it leads.
+// sendToLeader returns the reply of the coordinator that says that it leads.
 func sendToLeader[Reply any](ctx context.Context, c *control, send func(*coordinator) (Reply, bool)) (Reply, error) {
 	all := c.cluster.list()
-	for range all {
-		var reply Reply
-		var leads bool
-		to := all[int(c.leader.Load())%len(all)]
+	return wire.AskLeader(ctx, &c.leader, len(all), func(ctx context.Context, i int) (reply Reply, _ error) {
+		ctx, cancel := context.WithTimeout(ctx, timeouts.Network)
+		defer cancel()
 
-		limited, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
-		err := c.from.Call(limited, to.Process, 0, func() int {
+		var leads bool
+		err := c.from.Call(ctx, all[i].Process, 0, func() int {
 			defer c.cluster.w.catchPanic()
-			reply, leads = send(to)
+			reply, leads = send(all[i])
 			return 0
 		})
-		cancel()
-		if err == nil && leads {
-			return reply, nil
+		if err == nil && !leads {
+			err = &wire.NotLeaderError{}
 		}
-		c.leader.Add(1)
-	}
-
-	var none Reply
-	return none, wire.ErrNoLeader
+		return reply, err
+	})
 }
 
 // links implements node.Links on the simulated network.
 type links struct{ *nettest.Process }
 
-func (l links) Addr() string         { return l.Machine }
 func (l links) Expect(roster.Roster) {}
 func (l links) Refused() uint64      { return 0 }
 func (l links) CloseRevoked()        {}

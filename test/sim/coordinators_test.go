@@ -14,6 +14,7 @@ import (
 	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/train/nettest"
 	"carillon/train/roster"
@@ -33,10 +34,11 @@ type coordinators struct {
 	state    ledger.State
 	term     uint64
 	elected  *coordinator
+	heard    time.Time // when the elected coordinator was last seen running
 }
 
-// electionTimeout is the interval at which the coordinators check whether they need a new leader.
-const electionTimeout = 300 * time.Millisecond
+// electionInterval is the interval at which the coordinators check whether they need a new leader.
+const electionInterval = 300 * time.Millisecond
 
 func (w *world) startCoordinators(machine string, n int, permanent bool) *coordinators {
 	g := &coordinators{w: w, machine: machine, permanent: permanent, dir: w.t.TempDir(), all: make([]*coordinator, n)}
@@ -45,7 +47,7 @@ func (w *world) startCoordinators(machine string, n int, permanent bool) *coordi
 	}
 
 	w.spawn(func() {
-		for sleep(w.ctx, electionTimeout) {
+		for sleep(w.ctx, electionInterval) {
 			g.elect()
 		}
 	})
@@ -78,7 +80,7 @@ func (g *coordinators) start(i int) {
 		OutputDir:  filepath.Join(g.dir, name),
 		LeaderAddr: func() string { return "" },
 		Kill:       c.kill,
-		Patience:   2 * time.Second,
+		Patience:   timeouts.Suspect,
 		Log:        g.w.log.With("coordinator", name),
 	})
 
@@ -118,7 +120,7 @@ func (g *coordinators) list() []*coordinator {
 	return slices.Clone(g.all)
 }
 
-// elect replaces a leader that is dead or paused, and sends the outcome to the running coordinators.
+// elect replaces a leader that is dead, or was paused for the election timeout, and sends the outcome to the running coordinators.
 func (g *coordinators) elect() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -127,7 +129,10 @@ func (g *coordinators) elect() {
 	switch {
 	case !g.isMajority(running):
 		g.elected = nil
-	case !slices.Contains(running, g.elected):
+	case slices.Contains(running, g.elected):
+		g.heard = time.Now()
+	case g.elected == nil || !g.elected.IsSilent() || time.Since(g.heard) > timeouts.Election:
+		g.heard = time.Now()
 		g.term++
 		g.elected = running[int(g.term)%len(running)]
 	}

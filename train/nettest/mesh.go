@@ -63,6 +63,12 @@ func (m *Mesh) Begin(step uint64, round uint32) {
 // BytesSent always returns 0.
 func (m *Mesh) BytesSent() uint64 { return 0 }
 
+// Received always returns 0.
+func (m *Mesh) Received(int) uint64 { return 0 }
+
+// Connect does nothing, because all channels share the connections of Form.
+func (m *Mesh) Connect(context.Context, int) error { return nil }
+
 // Rank returns this process's rank.
 func (m *Mesh) Rank() int { return m.roster.Rank(m.process.ID) }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"carillon/allreduce"
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -104,6 +105,13 @@ func (p *Process) IsRunning() bool {
 	return !p.ended && p.paused == 0
 }
 
+// IsSilent reports whether the process is paused, or has vanished.
+func (p *Process) IsSilent() bool {
+	p.net.mu.Lock()
+	defer p.net.mu.Unlock()
+	return p.isSilent()
+}
+
 // Run waits while the process is paused. It returns an error if the process has ended.
 func (p *Process) Run(ctx context.Context) error {
 	var endedErr error
@@ -154,13 +162,13 @@ func (p *Process) Call(ctx context.Context, to *Process, size int, handle func()
 	return to.send(ctx, p, replySize)
 }
 
-// connectTimeout is how long a process tries to connect to another one.
-const connectTimeout = 3 * time.Second
+// Addr returns the name of the process's machine.
+func (p *Process) Addr() string { return p.Machine }
 
 // connect connects this process to several peers concurrently, and returns an error or nil for each. For the peers
 // in alreadyOpen, it only checks that the existing connection still works.
 func (p *Process) connect(ctx context.Context, to []*Process, alreadyOpen map[job.NodeID]bool) []error {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Network)
 	defer cancel()
 
 	errs := make([]error, len(to))

@@ -28,7 +28,10 @@ func (v *view) compatible(nodes []Heartbeat) []Heartbeat {
 			if f.keepsApart(v.now) {
 				conflicts[i].add(j)
 			}
-			if f.Roster == v.cur.Number {
+
+			// With only two members, the one that is suspected is more likely at fault: its address may be wrong.
+			isSoleAccuser := len(v.cur.Members) == 2 && f.From == a.Name
+			if f.Roster == v.cur.Number && !isSoleAccuser {
 				recentFailures[i]++
 			}
 		}

@@ -2,7 +2,6 @@ package roster
 
 import (
 	"encoding/json"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -190,54 +189,17 @@ func KeptOut(now time.Time, cur Roster, hb Heartbeat) string {
 		return ""
 	}
 
-	why := reasonsToStayOut(now, cur, hb, maxReasons+1)
-	if len(why) > maxReasons {
-		why[maxReasons] = "and more"
+	var why []string
+	if cur.IsStraggler(hb.Name) {
+		why = append(why, "it is too slow to help, and joins again when it is faster")
+	}
+
+	for _, link := range BrokenLinks(now, cur, hb) {
+		if len(why) == maxReasons {
+			why = append(why, "and more")
+			break
+		}
+		why = append(why, link.String())
 	}
 	return strings.Join(why, "; ")
-}
-
-// reasonsToStayOut returns up to limit reasons why a node is not in cur. limit must be positive.
-func reasonsToStayOut(now time.Time, cur Roster, hb Heartbeat, limit int) (reasons []string) {
-	if cur.IsStraggler(hb.Name) {
-		reasons = append(reasons, "it is too slow to help, and joins again when it is faster")
-	}
-
-	for _, m := range cur.Members {
-		if len(reasons) == limit {
-			return reasons
-		}
-		if slices.Contains(hb.Unreachable, m.ID) {
-			reasons = append(reasons, fmt.Sprintf("this node gets no answer from %s at %s", m.Name, m.Addr))
-		}
-	}
-
-	for i := range cur.Failures {
-		if len(reasons) == limit {
-			return reasons
-		}
-		if why := cur.Failures[i].keepsOut(now, cur, hb); why != "" {
-			reasons = append(reasons, why)
-		}
-	}
-	return reasons
-}
-
-// keepsOut says how the failure keeps a node out of a roster, or "" if it does not.
-func (f *Failure) keepsOut(now time.Time, cur Roster, hb Heartbeat) string {
-	isInvolved := f.From == hb.Name || f.To == hb.Name
-	if !isInvolved || !f.keepsApart(now) {
-		return ""
-	}
-
-	until := f.Time.Add(f.pause()).UTC().Format(time.TimeOnly)
-	for _, m := range cur.Members {
-		switch {
-		case f.To == hb.Name && f.From == m.Name:
-			return fmt.Sprintf("%s got no valid answer from this node at %s; next try at %s UTC", m.Name, hb.Addr, until)
-		case f.From == hb.Name && f.To == m.Name:
-			return fmt.Sprintf("this node got no valid answer from %s at %s; next try at %s UTC", m.Name, m.Addr, until)
-		}
-	}
-	return ""
 }

@@ -30,6 +30,7 @@ type Heartbeat struct {
 	Fingerprint string           // fingerprint of the compute backend, or "" if it is not known yet
 	Following   job.RosterNumber // the roster whose members this joining node has (nearly) caught up with; zero if none
 	Unreachable []job.NodeID     // members that do not answer this node, if it follows a roster
+	UnreachedBy []job.NodeID     // members that answer this node, but cannot connect to it
 	NeedsPause  time.Duration    // how long the members must pause for the node to catch up; 0 if they need not
 
 	LastSeen     time.Time // when the last heartbeat came
@@ -43,6 +44,7 @@ type Heartbeat struct {
 type Policy struct {
 	Incarnation      uint32        // first part of each roster number; it increases whenever a ledger claims the job
 	Saved            uint64        // the step of the newest checkpoint
+	SavedAt          time.Time     // when that checkpoint was committed
 	Lanes            int           // the job's lanes, at least 1
 	Nodes            int           // how many nodes start together
 	MinNodes         int           // how many nodes are enough to start after JoinWait; a smaller roster does not train
@@ -72,6 +74,8 @@ type Policy struct {
 //     a new heartbeat of each suspected member, because it may hear of the failure
 //     before it notices that a connection broke. Members that fail together again are kept
 //     apart for a while (cluster/PROTOCOL.md#v9-remember-who-fails-with-whom).
+//     A forced roster also follows if a member has a new address, or if a larger group of nodes cannot reach the members
+//     (cluster/PROTOCOL.md#a-node-must-be-reachable).
 //  5. If cur has fewer than MinNodes members, a forced roster follows when enough nodes are ready.
 //  6. If members want to leave, or nodes can join, a planned roster follows, once all
 //     members have reported that they are on cur
@@ -105,6 +109,12 @@ func Next(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (next Ros
 	}
 	if hb, ok := v.onReplacedPlan(); ok {
 		return v.forced(v.alive, fmt.Sprintf("%s is on roster %v, which was replaced", hb.Name, hb.Roster))
+	}
+	if hb, ok := v.moved(); ok {
+		return v.forced(v.alive, fmt.Sprintf("%s has the new address %s", hb.Name, hb.Addr))
+	}
+	if nodes := v.lockedOut(); len(nodes) > 0 && v.isSavedFor(nodes) {
+		return v.replaceMembers(nodes)
 	}
 	if cur.Waits && !v.planned {
 		return v.refill()

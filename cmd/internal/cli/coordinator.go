@@ -196,6 +196,5 @@ func (f coordinatorFlags) config(cmd *cobra.Command) (cfg coordinator.Config, er
 		}
 	}
 
-	err = cfg.Cluster.FindAdvertise()
-	return cfg, err
+	return cfg, nil
 }

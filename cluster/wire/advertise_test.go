@@ -1,0 +1,37 @@
+package wire
+
+import (
+	"errors"
+	"net/netip"
+	"testing"
+
+	"carillon/internal/testtool"
+)
+
+func TestChooseOwnHost(t *testing.T) {
+	unknown := coordinatorRoute{}
+	remote := coordinatorRoute{host: "c1", source: netip.MustParseAddr("192.0.2.7")}
+	own := coordinatorRoute{host: "c2", isLocal: true}
+	loopback := coordinatorRoute{host: "localhost", isLocal: true}
+
+	for want, routes := range map[string][]coordinatorRoute{
+		"c2":        {remote, unknown, own},
+		"192.0.2.7": {unknown, loopback, remote},
+		"localhost": {unknown, loopback},
+		"":          {unknown},
+	} {
+		if got := chooseOwnHost(routes); got != want {
+			t.Errorf("%+v: got %q, want %q", routes, got, want)
+		}
+	}
+}
+
+func TestALostAddressIsReplaced(t *testing.T) {
+	const invalid = "nats://no..name:7400"
+	if _, err := findOwnHost([]string{invalid}); !errors.Is(err, ErrOwnAddress) {
+		t.Errorf("got %v, want %v", err, ErrOwnAddress)
+	}
+
+	a := &advertiser{host: "192.0.2.7", port: "7402", coordinators: []string{invalid, "nats://127.0.0.1:7400"}}
+	testtool.Until(t, "the new address", func() bool { return a.url() == "nats://127.0.0.1:7402" })
+}
