@@ -45,7 +45,7 @@ func (s *Supervisor) startJob(ctx context.Context, info wire.JobInfo) *jobRun {
 		leave:    tellToLeave,
 		kill:     kill,
 		done:     make(chan struct{}),
-		failures: failures{counts: make([]int, len(s.cfg.Devices))},
+		failures: failures{counts: make([]int, len(s.cfg.Devices)), totals: make([]int, len(s.cfg.Devices))},
 	}
 
 	// Supervisor.Run waits for this goroutine through run.done.
@@ -154,7 +154,7 @@ func (s *Supervisor) nodeName(i int) string {
 type failures struct {
 	mu     sync.Mutex // guards the fields below
 	counts []int      // failures by device, since the job last made progress
-	total  int        // failures of all devices, since the job began
+	totals []int      // failures by device, since the job began
 	last   error
 	step   uint64 // the job's highest step so far
 }
@@ -163,7 +163,7 @@ func (f *failures) add(device int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.counts[device]++
-	f.total++
+	f.totals[device]++
 	f.last = err
 }
 
@@ -177,10 +177,11 @@ func (f *failures) noteStep(step uint64) {
 	}
 }
 
+// count returns the most failures of one device, so that one event that ends all nodes counts once.
 func (f *failures) count() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.total
+	return slices.Max(f.totals)
 }
 
 // report returns how often every device's node has failed since the job last made progress, and the last error. The

@@ -46,10 +46,10 @@ func (a *agent) runNode(ctx context.Context, s NodeStart) error {
 	switch {
 	case p.ExitStatus() == node.RestartStatus:
 		return fmt.Errorf("%w (%w)", node.ErrRestart, p.ExitError())
-	case p.Killed():
+	case p.Killed() && p.CrashMessage() == "":
 		return errcode.New(errcode.Crashed, fmt.Sprintf("its node was killed (%v); the usual cause is running out of memory", p.Err()))
 	case errors.Is(p.ExitError(), p.Err()): // The node has printed no error of its own.
-		return errcode.Wrap(errcode.Crashed, p.Err())
+		return errcode.Wrap(errcode.Crashed, p.ExitError())
 	case p.Err() != nil:
 		return p.ExitError()
 	}

@@ -66,6 +66,7 @@ type Supervisor struct {
 	// Only Run uses the fields below.
 	interval      time.Duration // the time between two heartbeats
 	run           *jobRun       // nil between jobs
+	assignments   uint          // number of times that a job was started
 	refusal       string        // why the leader currently refuses this machine, or ""
 	failingSince  time.Time     // zero unless the machine is failing
 	failure       error         // the error that Run returns once the machine has left
@@ -192,6 +193,7 @@ func (s *Supervisor) newHeartbeat() wire.MachineHeartbeat {
 		hb.Submission = s.run.job.Submission
 		count, last := s.run.failures.report()
 		hb.FailedStarts = count
+		hb.Assignment = s.assignments
 		hb.Failures = uint(s.run.failures.count())
 		hb.ErrorCode, hb.Error = errcode.Split(last)
 	}
@@ -252,6 +254,7 @@ func (s *Supervisor) followAssignment(ctx context.Context, reply wire.MachineRep
 	assigned := reply.Job
 	if s.run == nil {
 		if assigned != nil && s.leaving.Err() == nil {
+			s.assignments++
 			s.run = s.startJob(ctx, *assigned)
 		}
 		return

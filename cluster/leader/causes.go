@@ -2,14 +2,10 @@ package leader
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 
-	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
 	"carillon/internal/errcode"
-	"carillon/job"
 )
 
 // This file distinguishes a faulty job from faulty machines (cluster/PROTOCOL.md#a-permanent-cluster-waits). Its
@@ -24,12 +20,10 @@ const (
 	causeUnclear                     // could be either, such as a crash
 )
 
-// machinesToBlameJob is how many machines must fail with causeUnclear before the job is blamed instead of them.
-const machinesToBlameJob = 3
-
 func causeOf(code errcode.Code) cause {
 	switch code {
-	case errcode.MachineFault, errcode.OwnAddress, errcode.Offline, errcode.OtherBackend, errcode.StoreFull, errcode.StoreUnavailable:
+	case errcode.MachineFault, errcode.OwnAddress, errcode.Network, errcode.Offline, errcode.OtherBackend,
+		errcode.StoreFull, errcode.StoreUnavailable:
 		return causeInfrastructure
 	case errcode.Crashed, errcode.DeviceSetup, errcode.DeviceFailed, errcode.DeviceHung, errcode.WrongResults:
 		return causeUnclear
@@ -38,72 +32,9 @@ func causeOf(code errcode.Code) cause {
 	}
 }
 
-// evidenceAgainstJob returns the machines whose attempts to start the job can show whether the job itself is faulty.
-// It drops those that have failed with an infrastructure error. If fewer than machinesToBlameJob remain, they are too
-// few to blame the job for an unclear error, such as a crash, so it also drops the machines with such an error.
-func (v *view) evidenceAgainstJob(machines machineTable) machineTable {
-	causeOn := func(m *machineState) cause {
-		_, err := v.failedStartsOf(m)
-		if err != nil && m.isOpening() {
-			return causeInfrastructure
-		}
-		return causeOf(errcode.Of(err))
-	}
-
-	notInfrastructure := machines.where(func(m *machineState) bool { return causeOn(m) != causeInfrastructure })
-	if len(notInfrastructure) >= machinesToBlameJob {
-		return notInfrastructure
-	}
-	return notInfrastructure.where(func(m *machineState) bool { return causeOn(m) == causeJob })
-}
-
-// failOnRepeatedFault ends a job if the devices of machinesToBlameJob machines have failed in the same way, and
-// the job has made no progress since. It clears these failures (strikes) from the machines' records, so that a faulty
-// job does not get one machine after another quarantined.
-func failOnRepeatedFault(v *view) decision {
-	if len(v.strikes) < machinesToBlameJob || !v.isClaimed() {
-		return decision{}
-	}
-	if slices.ContainsFunc(v.members(), v.trains) || v.savingFailedNode() != "" {
-		return decision{}
-	}
-
-	strikes := v.strikesSinceProgress()
-	for _, first := range strikes {
-		var machines []string
-		var ids []job.NodeID
-		for _, s := range strikes {
-			// Two failures are the same if they have the same code and step. For wrong results the code is enough: they
-			// are noticed only at a node's next test batch, so the same fault may be reported at different steps.
-			if s.Code == first.Code && (s.Step == first.Step || s.Quarantines()) {
-				machines = append(machines, s.Machine)
-				ids = append(ids, s.ID)
-			}
-		}
-
-		machines = slices.Compact(machines)
-		if len(machines) >= machinesToBlameJob {
-			d := v.fail(fmt.Errorf("the job fails in the same way on %s, so these machines stay in use: %w",
-				wire.Shorten(strings.Join(machines, ", "), maxDetailSize), errcode.New(first.Code, first.Error)))
-			d.entry.Withdrawn = ids
-			return d
-		}
-	}
-	return decision{}
-}
-
-// strikesSinceProgress returns this job's strikes at its current step or later, sorted by machine. The job has got past
-// the step of any earlier strike, so it does not always fail there.
-func (v *view) strikesSinceProgress() (strikes []ledger.Strike) {
-	for _, machine := range slices.Sorted(maps.Keys(v.strikes)) {
-		for _, s := range v.strikes[machine] {
-			isOfJob := s.Submission == v.job.Submission && (s.Quarantines() || v.job.HasTrained(s.ID))
-			if isOfJob && s.Step >= v.step() {
-				strikes = append(strikes, s)
-			}
-		}
-	}
-	return strikes
+// isOutage reports whether an error is one of the store or the network, which may end at any moment.
+func isOutage(code errcode.Code) bool {
+	return code == errcode.StoreUnavailable || code == errcode.Network || code == errcode.OwnAddress
 }
 
 // failOnFullStore fails a job if a node reports that the store is full. A permanent cluster waits for space instead.
@@ -123,19 +54,18 @@ func failOnFullStore(v *view) decision {
 // failWithoutMachines fails a job whose remaining machines cannot provide min_nodes nodes. It first waits until the
 // finished steps are saved. A permanent cluster waits for new machines instead.
 func failWithoutMachines(v *view) decision {
-	isStarting := len(v.job.History) == 0 && v.now.Sub(v.memory.jobSince) < driverWait
+	isStarting := !v.hasTrained() && v.now.Sub(v.memory.jobSince) < driverWait
 	if v.permanent || len(v.machines) == 0 || isStarting {
 		return decision{}
 	}
 
 	nodes := 0
 	for _, m := range v.fittingMachines() {
-		failed, _ := v.failedStartsOf(m)
 		// A machine that has just left still counts. The signal that ended it may be about to stop the job as well,
 		// and the job should then end as stopped, not as failed.
 		isThere := m.isPresent(v.now) || v.now.Sub(m.lastSeen) < returnTimeout
-		if isThere && failed < maxFailedStarts {
-			nodes += max(m.hardware().Nodes, len(m.heartbeat.Devices))
+		if isThere && !v.hasGivenUp(m) {
+			nodes += m.nodeCount()
 		}
 	}
 
@@ -144,8 +74,7 @@ func failWithoutMachines(v *view) decision {
 		return decision{}
 	}
 
-	hasUnsavedSteps := func(n *nodeState) bool { return v.trains(n) && n.heartbeat.Step > v.memory.savedStep }
-	if slices.ContainsFunc(v.members(), hasUnsavedSteps) || v.savingFailedNode() != "" {
+	if v.hasUnsavedSteps() || v.savingFailedNode() != "" {
 		return decision{}
 	}
 

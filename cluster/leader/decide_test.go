@@ -89,7 +89,7 @@ func otherBits(hb *wire.NodeHeartbeat) { hb.Fingerprint = "bb" }
 
 func hasStopped(hb *wire.NodeHeartbeat) { hb.Stopped = true }
 
-// machine adds a machine with the given number of failed starts.
+// machine adds a machine with the given number of failed starts, and records their strikes.
 func machine(name string, failures int, reports ...func(*wire.MachineHeartbeat)) change {
 	return func(v *view) {
 		m := newMachineState(start, wire.MachineHeartbeat{
@@ -102,19 +102,28 @@ func machine(name string, failures int, reports ...func(*wire.MachineHeartbeat))
 			report(&m.heartbeat)
 		}
 		v.machines = append(v.machines, m)
+
+		if v.strikes == nil {
+			v.strikes = map[string][]ledger.Strike{}
+		}
+		for i := range failures {
+			m.heartbeat.Failures = uint(i + 1)
+			for _, s := range v.reportedStrikes() {
+				if s.Step = v.step(); !ledger.HasStrike(v.strikes[s.Machine], s.ID) {
+					v.strikes[s.Machine] = append(v.strikes[s.Machine], s)
+				}
+			}
+		}
 	}
 }
 
 func departs(hb *wire.MachineHeartbeat) { hb.Leaving = true }
 
-// failsWith adds machines that have failed to start the job three times.
+// failsWith adds machines that have failed to start the job four times.
 func failsWith(code errcode.Code, names ...string) change {
 	return func(v *view) {
 		for _, name := range names {
-			machine(name, maxFailedStarts, func(hb *wire.MachineHeartbeat) { hb.ErrorCode = code })(v)
-		}
-		for _, s := range v.reportedStrikes() {
-			v.memory.struck = append(v.memory.struck, s.ID)
+			machine(name, 4, func(hb *wire.MachineHeartbeat) { hb.ErrorCode = code })(v)
 		}
 	}
 }
@@ -316,40 +325,49 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 			"fail", "n1: no driver",
 		},
 		{"so does a node that is refused", []change{notStarted, node("n1", otherBits)}, "fail", "mixed: true"},
-		{"two failed starts do not end a cluster's job", []change{inCluster, notStarted, machine("a", 2)}, "", "0 of 2 nodes are ready"},
+		{"three failed starts do not end a cluster's job", []change{inCluster, notStarted, machine("a", 3)}, "", "0 of 2 nodes are ready"},
 		{"the store's fault does not", []change{inCluster, notStarted, failsWith(errcode.StoreUnavailable, "a", "b", "c")}, "", "0 of 2"},
 		{"unless the cluster is temporary", []change{launched, notStarted, failsWith(errcode.StoreUnavailable, "a")}, "fail", "a: "},
-		{"crashes on two machines prove nothing", []change{inCluster, notStarted, failsWith(errcode.Crashed, "a", "b")}, "", "0 of 2"},
-		{"on three the job is at fault", []change{inCluster, notStarted, failsWith(errcode.Crashed, "a", "b", "c")}, "fail", "a: "},
-		{"three failed starts end it", []change{inCluster, notStarted, machine("a", 3)}, "fail", "a: no driver"},
+		{"but not after steps", []change{launched, notStarted, hasTrained, failsWith(errcode.StoreUnavailable, "a")}, "", "0 of 2"},
+		{"crashes on all machines end it", []change{inCluster, notStarted, failsWith(errcode.Crashed, "a", "b")}, "fail", "on a, b: "},
+		{"but not one each", []change{inCluster, notStarted, machine("a", 1), machine("b", 1), machine("c", 1)}, "", "0 of 2"},
 		{
-			"but not while another machine has failed less often", []change{inCluster, notStarted, machine("a", 3), machine("b", 1)}, "",
+			"a large cluster tries only three machines",
+			[]change{inCluster, notStarted, machine("a", 2), machine("b", 2), machine("c", 2), machine("d", 0)}, "fail", "6 times",
+		},
+		{
+			"but waits for one that is still compiling",
+			[]change{inCluster, notStarted, failsWith(errcode.Crashed, "a", "b", "c"), machine("d", 0), node("d", compiling)}, "", "0 of 2",
+		},
+		{"four failed starts end it", []change{inCluster, notStarted, machine("a", 4)}, "fail", "a: no driver"},
+		{
+			"but not while another machine has failed less often", []change{inCluster, notStarted, machine("a", 4), machine("b", 1)}, "",
 			"0 of 2 nodes are ready",
 		},
-		{"or has not failed", []change{inCluster, notStarted, machine("a", 3), machine("b", 0)}, "", "0 of 2 nodes are ready"},
-		{"unless that one leaves", []change{inCluster, notStarted, machine("a", 3), machine("b", 0, departs)}, "fail", "a: no driver"},
+		{"or has not failed", []change{inCluster, notStarted, machine("a", 4), machine("b", 0)}, "", "0 of 2 nodes are ready"},
+		{"unless that one leaves", []change{inCluster, notStarted, machine("a", 4), machine("b", 0, departs)}, "fail", "a: no driver"},
 		{
-			"nor if a node of the machine is ready now", []change{inCluster, notStarted, machine("a", 3), node("a:0", nil)}, "",
+			"nor if a node of the machine is ready now", []change{inCluster, notStarted, machine("a", 4), node("a:0", nil)}, "",
 			"1 of 2 nodes are ready",
 		},
-		{"a refused node is not ready", []change{inCluster, notStarted, machine("a", 3), node("a:0", otherBits)}, "fail", "a: no driver"},
+		{"a refused node is not ready", []change{inCluster, notStarted, machine("a", 4), node("a:0", otherBits)}, "fail", "a: no driver"},
 		{
 			"failures of an earlier submission do not count",
-			[]change{inCluster, notStarted, machine("a", 3, func(hb *wire.MachineHeartbeat) { hb.Submission = "old" })}, "",
+			[]change{inCluster, notStarted, machine("a", 4, func(hb *wire.MachineHeartbeat) { hb.Submission = "old" })}, "",
 			"0 of 2 nodes are ready",
 		},
 		{
-			"a resumed job that no machine can start ends, too", []change{inCluster, notStarted, complete(4), machine("a", 3)}, "fail",
+			"a resumed job that no machine can start ends, too", []change{inCluster, notStarted, complete(4), machine("a", 4)}, "fail",
 			"a: no driver",
 		},
 		{
-			"a job that has trained waits for other machines", []change{inCluster, notStarted, hasTrained, machine("a", 3)}, "",
+			"a job that has trained waits for other machines", []change{inCluster, notStarted, hasTrained, machine("a", 4)}, "",
 			"0 of 2 nodes are ready",
 		},
-		{"but not forever", []change{inCluster, notStarted, hasTrained, machine("a", maxFailedRestarts)}, "fail", "a: no driver"},
+		{"but not forever", []change{inCluster, notStarted, hasTrained, failsWith(errcode.Crashed, "a", "b", "c")}, "fail", "no driver"},
 		{
 			"a stop comes before failed starts",
-			[]change{inCluster, notStarted, hasTrained, stopped("enough"), machine("a", 3)}, "stopped 4", "stopped (enough)",
+			[]change{inCluster, notStarted, hasTrained, stopped("enough"), machine("a", 4)}, "stopped 4", "stopped (enough)",
 		},
 		{"so does the end", []change{notStarted, saved(20), node("n1", failed)}, "end 20", "step 20 of 20 is saved"},
 

@@ -46,6 +46,9 @@ func (m *machineState) isOpening() bool { return m.heartbeat.Offer.Kind == "" }
 // hardware returns what the machine has, including quarantined devices.
 func (m *machineState) hardware() schedule.Hardware { return m.heartbeat.Offer.Hardware(0) }
 
+// nodeCount returns how many nodes the machine runs, even if its devices are not open yet.
+func (m *machineState) nodeCount() int { return max(m.hardware().Nodes, len(m.heartbeat.Devices)) }
+
 // err returns the error in the machine's heartbeat, prefixed with its name.
 func (m *machineState) err() error {
 	return errcode.New(m.heartbeat.ErrorCode, m.name+": "+m.heartbeat.Error)

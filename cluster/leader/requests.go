@@ -259,6 +259,13 @@ func (l *Leader) summarize(now time.Time, j *ledger.Job) api.JobSummary {
 		s.Waited = l.clock(now).Sub(j.Resized).Seconds()
 	}
 
+	if state == job.Running {
+		v := l.view(now, l.term.stateOf(j), j)
+		if crashes := v.crashesSinceProgress(); len(crashes) > 0 {
+			s.Waiting = wire.Shorten("no progress since a crash: "+crashes[len(crashes)-1].Error, maxDetailSize)
+		}
+	}
+
 	if state == job.Running || state == job.Stopping {
 		for _, n := range l.nodes.forJob(j) {
 			if n.heartbeat.StoreError != "" && n.alive(now) {

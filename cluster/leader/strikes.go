@@ -60,12 +60,22 @@ func (v *view) reportedStrikes() (strikes []ledger.Strike) {
 
 	for _, m := range v.machines {
 		hb := &m.heartbeat
-		// A node that crashes or cannot start sends no heartbeat, so these failures come from the machine's agent.
-		isUnreported := hb.ErrorCode == errcode.MachineFault || hb.ErrorCode == errcode.Crashed
-		if isUnreported && hb.Submission == v.job.Submission && v.machineError(m) != "" {
-			id := job.NodeID(fmt.Sprintf("%s/%s/%d", hb.ID, hb.Submission, min(hb.Failures, maxFailures)))
-			strikes = append(strikes, ledger.Strike{ID: id, Machine: m.name, Code: hb.ErrorCode, Error: hb.Error})
+		if hb.Submission != v.job.Submission || m.isOpening() || v.machineError(m) == "" {
+			continue
 		}
+
+		// A node that crashes or cannot start may send no heartbeat, so these failures come from the machine's agent. Each crash counts
+		// for the job's budget, but a machine's own faults matter only until jobs avoid it.
+		var id string
+		switch code := hb.ErrorCode; {
+		case code == errcode.Crashed || causeOf(code) == causeJob:
+			id = fmt.Sprintf("%s/%d/%d", hb.ID, hb.Assignment, hb.Failures)
+		case code == errcode.MachineFault:
+			id = fmt.Sprintf("%s/%s/%d", hb.ID, hb.Submission, min(hb.Failures, maxFailures))
+		default:
+			continue
+		}
+		strikes = append(strikes, ledger.Strike{ID: job.NodeID(id), Machine: m.name, Code: hb.ErrorCode, Error: hb.Error})
 	}
 	return strikes
 }
@@ -101,7 +111,7 @@ func healthOf(strikes map[string][]ledger.Strike, m *machineState) (h machineHea
 		if s.Quarantines() {
 			h.devices = append(h.devices, devicesOf(s)...)
 			lastQuarantine = s.Error
-		} else {
+		} else if causeOf(s.Code) != causeJob {
 			failures++
 			lastFailure = s.Error
 		}

@@ -24,7 +24,8 @@ type MachineHeartbeat struct {
 
 	Submission   string       `json:"submission,omitempty"`    // the job submission that the machine works on, or ""
 	FailedStarts int          `json:"failed_starts,omitempty"` // how often each node has failed since the job's last new step
-	Failures     uint         `json:"failures,omitempty"`      // total failures of the machine's nodes on this job
+	Failures     uint         `json:"failures,omitempty"`      // the most failures of one node in this assignment
+	Assignment   uint         `json:"assignment,omitempty"`    // counts the times that the agent has started a job
 	Error        string       `json:"error,omitempty"`         // why the devices do not open, or why the last node has ended
 	ErrorCode    errcode.Code `json:"error_code,omitempty"`
 	Log          string       `json:"log,omitempty"` // the last log lines of the machine's nodes

@@ -59,7 +59,7 @@ func (c Command) Start() (*Process, error) {
 // environment, with env added. Its output goes to out, which is closed when the child has ended.
 func Start(name string, command, env []string, out io.WriteCloser) (*Process, error) {
 	p := &Process{Name: name, log: out}
-	output := io.MultiWriter(out, &p.tail)
+	output := io.MultiWriter(out, &p.tail, &p.crash)
 
 	err := p.start(Command{
 		Args:   command,

@@ -25,6 +25,7 @@ type Process struct {
 	stdin io.WriteCloser // nil if Command.Stdin is set
 	log   io.Closer      // closed when the child has ended; may be nil
 	tail  Tail           // the child's most recent output; empty after Command.Start
+	crash crashLog
 
 	killGroup    func() // does nothing unless the child is in a GuardedGroup
 	abandonAfter time.Duration
@@ -159,12 +160,15 @@ func PrintError(stderr io.Writer, err error) {
 // errorLine matches the line that PrintError prints, and captures the code and the text.
 var errorLine = regexp.MustCompile(`^carillon(?: \((\w+)\))?: (.*)`)
 
-// ExitError returns the error that the child has printed with PrintError, or else its exit status as an error. It
+// ExitError returns the error that the child has printed with PrintError, or else its CrashMessage and exit status. It
 // never returns nil. Only the function Start keeps the output, so after Command.Start the result is always the status.
 func (p *Process) ExitError() error {
 	lines := strings.Split(strings.TrimSpace(p.tail.String()), "\n")
 	if m := errorLine.FindStringSubmatch(lines[len(lines)-1]); m != nil {
 		return errcode.New(errcode.Code(m[1]), m[2])
+	}
+	if message := p.CrashMessage(); message != "" && p.Err() != nil {
+		return fmt.Errorf("%s (%w)", message, p.Err())
 	}
 	if err := p.Err(); err != nil {
 		return err

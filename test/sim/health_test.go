@@ -63,7 +63,7 @@ func TestBadJobQuarantinesNoMachine(t *testing.T) {
 		w.addMachines(5)
 		w.badJobs.Store(job.ID("a"), failsItsTest)
 		w.mustSubmit("a", plain, "max_nodes: 1\nsave_steps: 5\n")
-		w.mustFail("a", "fails in the same way")
+		w.mustFail("a", "has crashed 3 times without progress")
 		if strikes := w.cluster.ledger().Strikes; len(strikes) > 0 {
 			w.errorf("the strikes are %+v", strikes)
 		}
