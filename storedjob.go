@@ -63,6 +63,15 @@ func (j StoredJob) Open(ctx context.Context, runDir string) (objstore.Store, job
 	}
 
 	head, _, err := checkpoint.ReadHead(ctx, store, id)
+	if errors.Is(err, checkpoint.ErrDamagedHead) {
+		return store, id, nil // The checkpoints can still be listed and restored.
+	}
+	if errors.Is(err, objstore.ErrNotExist) {
+		if stored, _ := checkpoint.List(ctx, store, id); len(stored) > 0 {
+			return store, id, nil
+		}
+	}
+
 	isEmptyHead := err == nil && head.Manifest == ""
 	if isEmptyHead || errors.Is(err, objstore.ErrNotExist) {
 		return nil, "", fmt.Errorf("%s: job %s has no checkpoint yet", j.Store, id)

@@ -22,6 +22,9 @@ var (
 	ErrOutdated = errors.New("HEAD already names a newer checkpoint")
 )
 
+// ErrDamagedHead says that a job's HEAD cannot be parsed. RestoreTo replaces it. An error that wraps it also matches ErrDamaged.
+var ErrDamagedHead error = damagedError("HEAD is damaged")
+
 // Head is the content of a job's HEAD object, which points to the newest checkpoint. The pair (Incarnation, Term) is
 // the writer's fencing token, and (Generation, Step) identifies the checkpoint. Neither pair may decrease.
 type Head struct {
@@ -53,7 +56,8 @@ func MayExist(ctx context.Context, store objstore.Store, id job.ID) bool {
 	return !errors.Is(err, objstore.ErrNotExist)
 }
 
-// ReadHead returns HEAD and its ETag for a compare-and-swap. The error is objstore.ErrNotExist if there is no HEAD.
+// ReadHead returns HEAD and its ETag for a compare-and-swap. The error is objstore.ErrNotExist if there is no HEAD. With
+// ErrDamagedHead, the ETag is valid.
 func ReadHead(ctx context.Context, store objstore.Store, id job.ID) (Head, string, error) {
 	b, tag, err := objstore.ReadAll(ctx, store, HeadKey(id))
 	if err != nil {
@@ -61,6 +65,9 @@ func ReadHead(ctx context.Context, store objstore.Store, id job.ID) (Head, strin
 	}
 
 	h, err := parseHead(b)
+	if errors.Is(err, ErrDamagedHead) {
+		return Head{}, tag, fmt.Errorf("%s: %w; choose a checkpoint for it with carillon checkpoints list and restore", HeadKey(id), err)
+	}
 	if err != nil {
 		return Head{}, "", fmt.Errorf("%s: %w", HeadKey(id), err)
 	}
@@ -69,16 +76,25 @@ func ReadHead(ctx context.Context, store objstore.Store, id job.ID) (Head, strin
 
 func parseHead(b []byte) (h Head, err error) {
 	if err := json.Unmarshal(b, &h); err != nil {
-		return Head{}, err
+		return Head{}, fmt.Errorf("%w (%w)", ErrDamagedHead, err)
 	}
 
+	if h.Version == 0 {
+		return Head{}, fmt.Errorf("%w (it has no format version)", ErrDamagedHead)
+	}
 	if h.Version != Version {
 		return Head{}, fmt.Errorf("unknown format version %d; this program supports %d", h.Version, Version)
 	}
 	if _, ok := manifestHash(h.Manifest); h.Manifest != "" && !ok {
-		return Head{}, fmt.Errorf("%q is not the key of a manifest", h.Manifest)
+		return Head{}, fmt.Errorf("%w (%q is not the key of a manifest)", ErrDamagedHead, h.Manifest)
 	}
 	return h, nil
+}
+
+func newNonce() string {
+	var random [16]byte
+	rand.Read(random[:]) // never fails (crypto/rand)
+	return hex.EncodeToString(random[:])
 }
 
 // maxRefusedSwaps limits the retries of a compare-and-swap that the store refuses although HEAD's ETag is unchanged.
@@ -88,10 +104,7 @@ const maxRefusedSwaps = 10
 // again and retries. If the reply to a successful swap was lost, it recognizes its own write by the nonce. update
 // returns its argument to leave HEAD unchanged.
 func moveHead(ctx context.Context, store objstore.Store, id job.ID, update func(current Head) (Head, error)) (Head, error) {
-	var random [16]byte
-	rand.Read(random[:]) // never fails (crypto/rand)
-	nonce := hex.EncodeToString(random[:])
-
+	nonce := newNonce()
 	lastTag := ""
 	refused := 0
 	for {
@@ -141,7 +154,7 @@ func moveHead(ctx context.Context, store objstore.Store, id job.ID, update func(
 
 // Claim takes over a job's HEAD for the ledger claimant.Ledger, so that leaders of other ledgers get ErrDeposed from
 // now on. It sets HEAD's incarnation to one more than the maximum of the old incarnation and claimant.Incarnation.
-// HEAD still points to the same checkpoint.
+// HEAD still points to the same checkpoint, in a generation of at least claimant.Generation.
 //
 // If the ledger already owns HEAD, Claim changes nothing. It then returns ErrDeposed if HEAD was written in a later
 // term than claimant.Term.
@@ -155,6 +168,7 @@ func Claim(ctx context.Context, store objstore.Store, id job.ID, claimant Head) 
 		}
 
 		current.Incarnation = max(current.Incarnation, claimant.Incarnation) + 1
+		current.Generation = max(current.Generation, claimant.Generation)
 		current.Ledger = claimant.Ledger
 		current.Term = claimant.Term
 		return current, nil

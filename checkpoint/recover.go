@@ -2,6 +2,7 @@ package checkpoint
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -130,17 +131,50 @@ func DiscardFrom(ctx context.Context, store objstore.Store, id job.ID, head Head
 
 // RestoreTo points HEAD at the checkpoint m, with a new incarnation and generation. The job's leader polls HEAD, and
 // continues from there. The checkpoint is pinned and stays pinned, because a concurrent Prune that has read the
-// previous HEAD could otherwise remove it.
+// previous HEAD could otherwise remove it. HEAD may be damaged or missing.
 func RestoreTo(ctx context.Context, store objstore.Store, m Manifest) error {
 	if err := Pin(ctx, store, m.Job, m.Name()); err != nil {
 		return err
 	}
 
-	now, _, err := ReadHead(ctx, store, m.Job)
+	now, tag, err := ReadHead(ctx, store, m.Job)
+	if errors.Is(err, ErrDamagedHead) || errors.Is(err, objstore.ErrNotExist) {
+		return rebuildHead(ctx, store, tag, m)
+	}
 	if err != nil {
 		return err
 	}
 	return restoreFrom(ctx, store, now, m)
+}
+
+// rebuildHead replaces the unreadable HEAD that has the given ETag. The new one counts higher than all stored checkpoints, and belongs
+// to no ledger. A ledger that runs the job may have counted still higher, so it must claim HEAD again.
+func rebuildHead(ctx context.Context, store objstore.Store, tag string, m Manifest) error {
+	stored, err := scan(ctx, store, m.Job)
+	if err != nil {
+		return err
+	}
+
+	head := Head{Version: Version, Step: m.Step, Manifest: m.key, EvalDue: m.EvalDue, Nonce: newNonce()}
+	for _, c := range stored {
+		head.Generation = max(head.Generation, c.generation+1)
+	}
+
+	readable, _ := List(ctx, store, m.Job) // Other checkpoints may be damaged too.
+	for _, other := range append(readable, m) {
+		head.Incarnation = max(head.Incarnation, other.Incarnation+1)
+	}
+
+	b, err := json.Marshal(head)
+	if err != nil {
+		return err
+	}
+
+	_, err = store.CompareAndSwap(ctx, HeadKey(m.Job), tag, b)
+	if errors.Is(err, objstore.ErrStale) {
+		return fmt.Errorf("job %s: %w", m.Job, ErrMoved)
+	}
+	return err
 }
 
 // restoreFrom points HEAD at the checkpoint m. The argument previous is HEAD as the caller has read it, and the call

@@ -121,7 +121,7 @@ func storedJobID(r recipe.Recipe, runner Runner) job.ID {
 // will do to identify the job, because all of them hold the same spec and the same hashes of the inputs.
 func newestManifest(ctx context.Context, store objstore.Store, id job.ID) (checkpoint.Manifest, error) {
 	m, err := checkpoint.Latest(ctx, store, id)
-	if !errors.Is(err, checkpoint.ErrDamaged) {
+	if !errors.Is(err, checkpoint.ErrDamaged) || errors.Is(err, checkpoint.ErrDamagedHead) {
 		return m, err
 	}
 

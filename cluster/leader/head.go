@@ -44,6 +44,9 @@ func (w storeWorker) syncHead(ctx context.Context, j *ledger.Job) error {
 		return err
 	}
 
+	if isRebuilt := head.Ledger == "" && head.Manifest != ""; isRebuilt {
+		return w.claimHead(ctx, j)
+	}
 	if w.hasMoved(j, head) {
 		return w.handleMovedHead(ctx, j, head)
 	}
@@ -113,7 +116,10 @@ func (w storeWorker) claimHead(ctx context.Context, j *ledger.Job) error {
 	// A roster's number is ordered first by incarnation, and must keep increasing when a job is resubmitted. Claim
 	// chooses a new incarnation above the claimant's, so pass it the incarnation of the job's last roster.
 	claimant := w.writer(j)
-	claimant.Incarnation = uint64(j.Roster.Number.Incarnation)
+	claimant.Incarnation = uint64(max(j.Incarnation, j.Roster.Number.Incarnation))
+	if j.Incarnation > 0 {
+		claimant.Generation = j.Generation + 1 // A user has replaced a damaged HEAD, which rolls the job back.
+	}
 	if _, err := checkpoint.Claim(ctx, w.l.cfg.Store, j.ID, claimant); err != nil {
 		return fmt.Errorf("claim the store: %w", err)
 	}

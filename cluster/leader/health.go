@@ -42,7 +42,7 @@ func (l *Leader) checkHealth(now time.Time) string {
 		if !failed && j.Devices > 0 {
 			storeWorks = true
 		}
-		if failed && now.Sub(e.since) > storePatience {
+		if failed && !e.isDamage && now.Sub(e.since) > storePatience {
 			storeFaults = append(storeFaults, e.text)
 		}
 	}
@@ -81,7 +81,7 @@ func (l *Leader) noteHangingWork(now time.Time, s *jobState) {
 	j := l.jobByID(s.id)
 	needsStore := j != nil && j.End == nil && j.Info.Identity != ""
 	s.noStore.update(now, needsStore && !s.memory.storeOpened && s.memory.fault == nil)
-	if s.noStore.duration(now) > storePatience {
+	if s.noStore.duration(now) > storePatience && !s.errors[topicStore].isDamage {
 		s.setError(topicStore, errors.New("it does not answer"))
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"carillon/checkpoint"
 	"carillon/cluster/ledger"
 	"carillon/job"
 	"carillon/objstore"
@@ -177,6 +178,7 @@ type currentError struct {
 	text     string
 	since    time.Time
 	isOutage bool // whether the store is down or full for all jobs
+	isDamage bool // whether the store works, but an object in it is damaged
 }
 
 // The topics of a leader's errors.
@@ -193,7 +195,9 @@ func (s *jobState) setError(topic string, err error) {
 		delete(s.errors, topic)
 		return
 	}
-	if _, known := s.errors[topic]; known {
+
+	isDamage := errors.Is(err, checkpoint.ErrDamaged)
+	if old, known := s.errors[topic]; known && old.isDamage == isDamage {
 		return // Even a different text is ignored: each retry may name a different temporary file.
 	}
 
@@ -201,6 +205,7 @@ func (s *jobState) setError(topic string, err error) {
 	s.errors[topic] = currentError{
 		text:     fmt.Sprintf("%s: %v", topic, err),
 		since:    time.Now(),
+		isDamage: isDamage,
 		isOutage: errors.Is(err, objstore.ErrTemporary) || errors.Is(err, objstore.ErrFull),
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"carillon/backend"
+	"carillon/checkpoint"
 	"carillon/internal/diskspace"
 	"carillon/internal/errcode"
 	"carillon/internal/watchdog"
@@ -51,7 +52,7 @@ var machineErrors = []error{
 // withErrorCode adds an error code to errors of the machine or the store, so that the leader does not blame the job.
 func withErrorCode(err error) error {
 	switch {
-	case errors.Is(err, objstore.ErrTemporary), errors.Is(err, objstore.ErrNotExist):
+	case errors.Is(err, objstore.ErrTemporary), errors.Is(err, objstore.ErrNotExist), errors.Is(err, checkpoint.ErrDamagedHead):
 		// A missing object can mean that the store's directory is not mounted on this machine.
 		return errcode.Wrap(errcode.StoreUnavailable, err)
 	case slices.ContainsFunc(machineErrors, func(target error) bool { return errors.Is(err, target) }):

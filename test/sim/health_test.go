@@ -275,3 +275,31 @@ func TestRollbackEndsIfAnotherRunHasTheCheckpoints(t *testing.T) {
 		w.mustFail("a", "another run has claimed")
 	})
 }
+
+// After the first restore, the ledger has counted higher than any stored checkpoint.
+func TestADamagedHeadIsRestored(t *testing.T) {
+	inTeam(t, usual, 1, func(w *world) {
+		w.mustSubmit("a", long, "save_steps: 50\n")
+		w.awaitStep(52)
+		m := w.bucket.latest("a")
+
+		for generation := range uint64(2) {
+			_, tag, _ := checkpoint.ReadHead(w.ctx, w.bucket.Mem, "a")
+			if _, err := w.bucket.Mem.CompareAndSwap(w.ctx, checkpoint.HeadKey("a"), tag, nil); err != nil {
+				w.t.Fatal(err)
+			}
+
+			sleep(w.ctx, 20*time.Second)
+			w.statusSays("HEAD is damaged", 0)
+			if fault := w.cluster.leading().Health().Fault; fault != "" {
+				w.errorf("the leader would step down: %s", fault)
+			}
+
+			if err := checkpoint.RestoreTo(w.ctx, w.bucket.Mem, m); err != nil {
+				w.t.Fatal(err)
+			}
+			w.until("a new generation", 10*time.Second, func() bool { return w.cluster.current().Generation > generation })
+		}
+		w.awaitEnd("a", time.Hour)
+	})
+}

@@ -95,9 +95,7 @@ func listCheckpoints(ctx context.Context, s objstore.Store, id job.ID) ([]checkp
 	}
 
 	head, _, err := checkpoint.ReadHead(ctx, s, id)
-	if err != nil {
-		return nil, err
-	}
+	damage = errors.Join(damage, err)
 
 	best := ""
 	for _, m := range all {
