@@ -1,9 +1,11 @@
 package checkpoint
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"carillon/job"
@@ -30,8 +32,16 @@ func Pin(ctx context.Context, store objstore.Store, id job.ID, name string) erro
 	return nil
 }
 
-// Unpin removes a pin, if there is one.
+// Unpin removes a pin. It is an error if there is none.
 func Unpin(ctx context.Context, store objstore.Store, id job.ID, name string) error {
+	pins, err := Pins(ctx, store, id)
+	if err != nil {
+		return err
+	}
+
+	if !slices.Contains(pins, name) {
+		return fmt.Errorf("job %s has no pinned checkpoint %s; pinned: %s", id, name, cmp.Or(strings.Join(pins, ", "), "none"))
+	}
 	return store.Remove(ctx, pinKey(id, name))
 }
 

@@ -20,6 +20,9 @@ type ClusterStatus struct {
 	Tokens       map[string]int `json:"tokens"` // how often each join token was used, by token id
 	Limits       ledger.Limits  `json:"limits"`
 
+	// Certificates has the role/name of the users who have changed something, and of the machines that have used a limited token.
+	Certificates []string `json:"certificates"`
+
 	// Details is keyed by coordinator id. It omits the coordinators that the leader has not heard from.
 	Details map[string]Details `json:"details"`
 }

@@ -12,6 +12,7 @@
 package bundle
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -36,7 +37,7 @@ type Members struct {
 type Settings struct {
 	Store          string `json:"store"`           // a bucket's address, or the absolute path of a shared directory
 	CoordinatorEnv string `json:"coordinator_env"` // lines of NAME=VALUE, as in systemd's EnvironmentFile
-	NodeEnv        string `json:"node_env"`
+	NodeEnv        string `json:"node_env"`        // "": the nodes get CoordinatorEnv
 }
 
 // cluster is the state that Init and Add keep in clusterFile, for later calls of Add.
@@ -68,8 +69,8 @@ func Init(dir string, settings Settings, members Members, program string) ([]str
 
 // Add writes the bundles of further members of the cluster in dir, and returns their directories. A member that
 // has a bundle gets a new one, with new secrets. The set of coordinators cannot change, because every bundle has
-// their addresses.
-func Add(dir string, members Members, program string) ([]string, error) {
+// their addresses. The environments in changes that are not empty replace the cluster's, for these bundles and all later ones.
+func Add(dir string, changes Settings, members Members, program string) ([]string, error) {
 	path := filepath.Join(dir, clusterFile)
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -84,6 +85,8 @@ func Add(dir string, members Members, program string) ([]string, error) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 
+	c.CoordinatorEnv = cmp.Or(changes.CoordinatorEnv, c.CoordinatorEnv)
+	c.NodeEnv = cmp.Or(changes.NodeEnv, c.NodeEnv)
 	c.Nodes = union(c.Nodes, members.Nodes)
 	if err := c.check(members, program); err != nil {
 		return nil, err

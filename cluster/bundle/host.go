@@ -2,6 +2,7 @@ package bundle
 
 import (
 	"bytes"
+	"cmp"
 	"embed"
 	"net"
 	"os"
@@ -56,7 +57,7 @@ func (c cluster) writeHost(dir string, authority *pki.Authority, host string) er
 
 	if slices.Contains(c.Coordinators, host) {
 		name := pki.Name{Role: pki.Coordinator, Name: values.Name}
-		if err := authority.Issue(name, pki.DefaultValidity, filepath.Join(dir, string(pki.Coordinator))); err != nil {
+		if err := authority.Issue(name, authority.ValidityFor(name.Role), filepath.Join(dir, string(pki.Coordinator))); err != nil {
 			return err
 		}
 		values.Roles = append(values.Roles, pki.Coordinator)
@@ -69,7 +70,7 @@ func (c cluster) writeHost(dir string, authority *pki.Authority, host string) er
 		values.Roles = append(values.Roles, pki.Node)
 	}
 
-	env := map[pki.Role]string{pki.Coordinator: c.CoordinatorEnv, pki.Node: c.NodeEnv}
+	env := map[pki.Role]string{pki.Coordinator: c.CoordinatorEnv, pki.Node: cmp.Or(c.NodeEnv, c.CoordinatorEnv)}
 	for _, role := range values.Roles {
 		if err := durable.WriteFile(filepath.Join(dir, string(role)+".env"), []byte(env[role]), 0o600); err != nil {
 			return err

@@ -26,7 +26,7 @@ func (m Members) people() (all []pki.Name) {
 }
 
 func (c cluster) writeUser(dir string, authority *pki.Authority, person pki.Name) error {
-	if err := authority.Issue(person, pki.DefaultValidity, dir); err != nil {
+	if err := authority.Issue(person, authority.ValidityFor(person.Role), dir); err != nil {
 		return err
 	}
 	return durable.WriteFile(filepath.Join(dir, coordinatorsFile), []byte(strings.Join(c.Coordinators, ",")+"\n"), 0o644)

@@ -155,20 +155,6 @@ func (c *Client) RemoveCoordinator(ctx context.Context, name string) error {
 	return c.order(ctx, answerTimeout, api.VerbRemove, id)
 }
 
-// Revoke permanently revokes the certificates with a name of the form ROLE/NAME.
-func (c *Client) Revoke(ctx context.Context, name string) error {
-	return c.order(ctx, answerTimeout, api.VerbRevoke, name)
-}
-
-// RevokeToken stops further machines from joining with a token.
-func (c *Client) RevokeToken(ctx context.Context, token string) error {
-	t, err := pki.ParseToken(token)
-	if err != nil {
-		return err
-	}
-	return c.Revoke(ctx, api.TokenPrefix+t.ID)
-}
-
 // order sends a request that changes something, in the user's name.
 func (c *Client) order(ctx context.Context, limit time.Duration, verb string, request any) error {
 	payload, err := json.Marshal(request)
@@ -216,6 +202,9 @@ func (c *Client) send(ctx context.Context, limit time.Duration, request func(con
 	// No leader has answered. If the user's certificate has expired by now, that is the likely cause, so
 	// report it instead of a vague connection error.
 	if _, expired := c.user.CheckExpiry(time.Now()); expired != nil {
+		return expired
+	}
+	if expired, ok := errors.AsType[*pki.ExpiredError](err); ok {
 		return expired
 	}
 	return err

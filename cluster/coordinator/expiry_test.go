@@ -1,7 +1,9 @@
 package coordinator
 
 import (
+	"context"
 	"fmt"
+	"log/slog"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -10,8 +12,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"carillon/cluster/api"
+	"carillon/cluster/client"
 	"carillon/cluster/pki"
 	"carillon/cluster/pki/pkitest"
+	"carillon/cluster/wire"
 	"carillon/internal/testtool"
 	"carillon/internal/version"
 )
@@ -59,4 +63,40 @@ func TestEveryCoordinatorsCertificateIsReported(t *testing.T) {
 			t.Errorf("the metrics lack %s", line)
 		}
 	}
+}
+
+func TestAnExpiredCoordinatorIsNotReady(t *testing.T) {
+	t.Parallel()
+	a := pkitest.New(t)
+	expired, err := pki.Load(pki.FilesIn(a.IssueFor(t, "coordinator/c1", -time.Hour)))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	const want = "the certificate of coordinator c1 expired"
+	g := NewGauges()
+	g.coordinator.Store(&Coordinator{cfg: Config{Identity: expired}})
+	if why := g.whyUnready(); !strings.Contains(why, want) {
+		t.Errorf("/readyz says %q", why)
+	}
+
+	hub, err := wire.Serve(wire.HubConfig{Listen: "127.0.0.1:0", Identity: expired, Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer hub.Close()
+
+	user, err := client.Dial(hub.Addr(), a.Identity(t, "user/alice"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer user.Close()
+
+	testtool.Until(t, "the advice to replace it", func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+
+		_, err := user.Jobs(ctx)
+		return strings.HasPrefix(err.Error(), want)
+	})
 }

@@ -30,10 +30,16 @@ func (g *Gauges) whyUnhealthy() string {
 
 // whyUnready says why the coordinator does not count for a majority, or returns "".
 func (g *Gauges) whyUnready() string {
-	switch c := g.coordinator.Load(); {
-	case c == nil:
+	c := g.coordinator.Load()
+	if c == nil {
 		return "it has not joined the other coordinators yet"
-	case !c.votes():
+	}
+
+	// Open connections outlive the certificate, but nobody can connect any more.
+	if _, err := c.cfg.Identity.CheckExpiry(time.Now()); err != nil {
+		return err.Error()
+	}
+	if !c.votes() {
 		return "it does not vote yet, or there is no leader"
 	}
 	return g.whyUnhealthy()

@@ -44,7 +44,7 @@ func handleOrder[T any](c *Coordinator, verb string, requiredRole pki.Role, do f
 			return err
 		}
 
-		u := leader.User{Name: from.User, Admin: role == pki.Admin || role == pki.Server}
+		u := leader.User{Name: from.User, Admin: role == pki.Admin || role == pki.Server, Certificate: from.Certificate.String()}
 		if role == pki.Server {
 			u.Via = from.Certificate.String()
 		}
@@ -131,12 +131,16 @@ func (c *Coordinator) cluster([]byte) ([]byte, error) {
 		Nonvoters:    c.ledger.Nonvoters(),
 		Refused:      c.hub.Refused(),
 		Revoked:      s.Revoked,
+		Certificates: slices.Clone(s.Certificates),
 		Tokens:       map[string]int{},
 		Details:      c.details(),
 		Limits:       s.Limits(),
 	}
 	for id, t := range s.Tokens {
 		out.Tokens[id] = len(t.Machines)
+		for _, name := range t.Machines {
+			out.Certificates = append(out.Certificates, pki.Name{Role: pki.Node, Name: name}.String())
+		}
 	}
 
 	if c.ledger.Term() == 0 {

@@ -3,11 +3,13 @@ package coordinator
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
 	"carillon/cluster/api"
+	"carillon/cluster/client"
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
 	"carillon/cluster/pki/pkitest"
@@ -74,5 +76,39 @@ func TestWhoMayChangeWhat(t *testing.T) {
 		"alice j@alice remove; alice j@alice restore; ops  revoke user/bob; "
 	if err != nil || got != want {
 		t.Errorf("the audit log has\n%s\nwant\n%s\nerror %v", got, want, err)
+	}
+}
+
+func TestRevokeRefusesAMistypedName(t *testing.T) {
+	t.Parallel()
+	a := pkitest.New(t)
+	c := newTestCluster(t, a, "c1")
+	dial := func(name string) *client.Client {
+		user, err := client.Dial(c.hubs[0], a.Identity(t, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(user.Close)
+		return user
+	}
+
+	if err := dial("user/bob").Submit(t.Context(), wire.JobInfo{ID: "a@bob"}); err != nil {
+		t.Fatal(err)
+	}
+
+	ops := dial("admin/ops")
+	for _, name := range []string{"user/bobb", "admin/bob", "node/c1"} {
+		if _, err := ops.Revoke(t.Context(), name, false); !errors.Is(err, client.ErrUnknownCredential) {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+
+	for name, jobs := range map[string]int{"user/bob": 1, "user/new": 0} {
+		if held, err := ops.Revoke(t.Context(), name, jobs == 0); err != nil || len(held) != jobs {
+			t.Errorf("%s: held %v, %v", name, held, err)
+		}
+	}
+	if revoked := c.cluster().Revoked; len(revoked) != 2 {
+		t.Errorf("revoked: %v", revoked)
 	}
 }

@@ -2,7 +2,6 @@ package leader
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"carillon/cluster/api"
@@ -16,6 +15,8 @@ type User struct {
 	Name  string
 	Admin bool   // whether the user may change the jobs of others
 	Via   string // certificate name of the server that acts on the user's behalf, or ""
+
+	Certificate string // role/name of the certificate that has sent the request
 }
 
 // mayChange returns an error unless the user owns a job, or is an administrator. j is nil if the job is not listed.
@@ -45,6 +46,7 @@ func (l *Leader) ProposeFor(u User, action string, e ledger.Entry) error {
 	}
 
 	e.User = u.Name
+	e.Certificate = u.Certificate
 	e.Action = wire.Shorten(action, maxNameSize)
 
 	// A server that acts for users, with Admin set, may change any job. But only a real administrator may exceed
@@ -82,22 +84,7 @@ func (l *Leader) Update(u User, r api.UpdateRequest) error {
 		return fmt.Errorf("job %s has ended; only an open job can be changed", r.Job)
 	}
 
-	var actions []string
-	if r.Priority != nil {
-		actions = append(actions, fmt.Sprint("priority ", *r.Priority))
-	}
-	if r.TimeLimit != nil {
-		actions = append(actions, fmt.Sprint("time limit ", *r.TimeLimit))
-	}
-	if r.Held != nil {
-		action := "release"
-		if *r.Held {
-			action = "hold"
-		}
-		actions = append(actions, action)
-	}
-
-	return l.ProposeFor(u, strings.Join(actions, ", "), ledger.Entry{Job: r.Job, Update: &r.Update})
+	return l.ProposeFor(u, r.Update.String(), ledger.Entry{Job: r.Job, Update: &r.Update})
 }
 
 // SetLimits changes the highest priority and the number of open jobs that users are allowed. Jobs that were already

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"carillon/checkpoint"
@@ -35,6 +36,8 @@ type Entry struct {
 	// User is the user who requested this change. Action describes the change for the audit log, such as "cancel".
 	User   string `json:"user,omitempty"`
 	Action string `json:"action,omitempty"`
+	// Certificate is the role/name of the certificate with which User has sent the request.
+	Certificate string `json:"certificate,omitempty"`
 	// Ledger proposes a random id for the ledger itself. Apply must be deterministic, so it cannot generate one. It takes
 	// State.ID from the first entry that has this field.
 	Ledger string `json:"ledger,omitempty"`
@@ -97,6 +100,26 @@ type Update struct {
 	Priority  *int           `json:"priority,omitempty"`
 	Held      *bool          `json:"held,omitempty"`
 	TimeLimit *time.Duration `json:"time_limit,omitempty"`
+}
+
+// String lists the changes, such as "priority 5, hold".
+func (u Update) String() string {
+	var actions []string
+	if u.Priority != nil {
+		actions = append(actions, fmt.Sprint("priority ", *u.Priority))
+	}
+	if u.TimeLimit != nil {
+		actions = append(actions, fmt.Sprint("time limit ", *u.TimeLimit))
+	}
+	if u.Held != nil {
+		action := "release"
+		if *u.Held {
+			action = "hold"
+		}
+		actions = append(actions, action)
+	}
+
+	return strings.Join(actions, ", ")
 }
 
 // Claim records that this ledger owns a job's HEAD, the pointer to its newest checkpoint in the store. The job

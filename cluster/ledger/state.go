@@ -32,6 +32,9 @@ type State struct {
 	Tokens  map[string]UsedToken `json:"tokens,omitempty"`  // the join tokens that machines have used
 	Revoked []string             `json:"revoked,omitempty"` // revoked certificates (role/name) and join tokens (token/ID)
 
+	// Certificates lists the role/name of each certificate with which a user has changed something.
+	Certificates []string `json:"certificates,omitempty"`
+
 	ChangedLimits *Limits `json:"limits,omitempty"` // the users' limits; nil until an administrator changes the defaults
 
 	Machines map[job.NodeID]schedule.Offer `json:"machines,omitempty"` // what each machine offers; a lost one stays for some minutes

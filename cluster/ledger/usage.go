@@ -82,6 +82,10 @@ func (s *State) audit(e Entry) {
 		return
 	}
 
+	if e.Certificate != "" && !slices.Contains(s.Certificates, e.Certificate) {
+		s.Certificates = append(slices.Clip(s.Certificates), e.Certificate)
+	}
+
 	s.Audit = append(slices.Clone(s.Audit), Action{
 		Time: e.Time,
 		User: e.User,

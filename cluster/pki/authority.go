@@ -20,7 +20,7 @@ import (
 const (
 	// authorityValidity is how long the CA's own certificate is valid.
 	authorityValidity = 10 * 365 * 24 * time.Hour
-	// DefaultValidity is how long the certificates that the CA issues are valid.
+	// DefaultValidity is how long the certificates that the CA issues are valid, except a coordinator's.
 	DefaultValidity = 365 * 24 * time.Hour
 	// clockSkew is how far the CA's certificate is backdated, for machines whose clocks are behind. All other
 	// certificates inherit its NotBefore, so they are backdated at least as far.
@@ -82,6 +82,16 @@ func OpenAuthority(dir string) (*Authority, error) {
 		return nil, err
 	}
 	return &Authority{signer: s, dir: dir}, nil
+}
+
+// ValidityFor returns the default validity of a new certificate. A coordinator's lasts as long as the CA: its expiry would stop
+// the cluster, and it can be revoked.
+func (a *Authority) ValidityFor(role Role) time.Duration {
+	remaining := time.Until(a.cert.NotAfter)
+	if role == Coordinator {
+		return remaining
+	}
+	return min(DefaultValidity, remaining)
 }
 
 // Issue writes the files of one process to dir: CA certificate, own certificate and key.

@@ -27,8 +27,18 @@ func ExpiryWarning(owner Name, expires, now time.Time) string {
 		verb = "expired"
 	}
 	return fmt.Sprintf("the certificate of %s %s %s at %s; "+
-		"replace its files with new ones from carillon cluster ca issue, or from your own CA",
+		"replace its files with new ones from carillon cluster add or carillon cluster ca issue, or from your own CA",
 		owner.Role, owner.Name, verb, expires.UTC().Format(time.RFC3339))
+}
+
+// ExpiredError says that a peer's certificate has expired, and how to replace it.
+type ExpiredError struct {
+	Owner   Name
+	Expires time.Time
+}
+
+func (e *ExpiredError) Error() string {
+	return ExpiryWarning(e.Owner, e.Expires, e.Expires.Add(time.Second))
 }
 
 // CheckExpiry returns an error if this process's certificate has expired, and otherwise its ExpiryWarning.

@@ -206,6 +206,10 @@ func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, at time.Time) 
 		return Name{}, errors.New("the peer sent none")
 	}
 
+	if owner, err := NameOf(chain[0]); err == nil && at.After(chain[0].NotAfter) {
+		return Name{}, &ExpiredError{Owner: owner, Expires: chain[0].NotAfter}
+	}
+
 	intermediates := x509.NewCertPool()
 	for _, c := range chain[1:] {
 		intermediates.AddCert(c)

@@ -4,6 +4,7 @@ import (
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
+	"crypto/x509"
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
@@ -11,6 +12,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 )
@@ -81,6 +83,12 @@ func ParseToken(s string) (Token, error) {
 		return Token{}, malformed
 	}
 	return t, nil
+}
+
+// IsFrom reports whether the token names one of the certificate authorities in a PEM file.
+func (t Token) IsFrom(caFile string) bool {
+	authorities, _ := readCerts(caFile) // An unreadable file has none.
+	return slices.ContainsFunc(authorities, func(ca *x509.Certificate) bool { return fingerprint(ca.Raw) == t.CA })
 }
 
 // verifyToken parses a token and checks its signature and its expiry.

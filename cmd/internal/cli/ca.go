@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -68,6 +69,8 @@ certificates to nodes that have a token. Copy the directory to its machine, and 
 			if err != nil {
 				return err
 			}
+
+			life = cmp.Or(life, a.ValidityFor(n.Role))
 			if err := a.Issue(n, life, out); err != nil {
 				return err
 			}
@@ -81,7 +84,7 @@ certificates to nodes that have a token. Copy the directory to its machine, and 
 	caFlag(cmd, &ca)
 	cmd.Flags().StringVar(&role, "role", "", "role of the certificate: coordinator, node, user, admin, or server (for carillon serve)")
 	cmd.Flags().StringVarP(&out, "out", "o", "", "`directory` to create")
-	cmd.Flags().DurationVar(&life, "ttl", pki.DefaultValidity, "how long it is valid")
+	cmd.Flags().DurationVar(&life, "ttl", 0, "how long it is valid (default: a year; for a coordinator, as long as the CA)")
 	return cmd
 }
 

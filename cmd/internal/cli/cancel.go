@@ -45,7 +45,8 @@ without that checkpoint.`, arguments(0, 1, "JOB"),
 				return fmt.Errorf("job %s has already ended; carillon jobs remove %s removes it from the list", id, id)
 			}
 
-			return c.Stop(cmd.Context(), api.StopRequest{Job: id, Discard: discard})
+			err = c.Stop(cmd.Context(), api.StopRequest{Job: id, Discard: discard})
+			return confirm(cmd, err, "cancelled %s", id)
 		})
 
 	cmd.Example = `  carillon jobs cancel mails

@@ -186,14 +186,16 @@ func (f *storeFlags) pinCommand() *cobra.Command {
 	return f.verb("pin RUN NAME", "Protects a checkpoint from pruning",
 		"Protects a checkpoint from pruning, automatic (save_total_limit) or manual, until it is unpinned.",
 		func(cmd *cobra.Command, s objstore.Store, id job.ID, name string) error {
-			return checkpoint.Pin(cmd.Context(), s, id, name)
+			err := checkpoint.Pin(cmd.Context(), s, id, name)
+			return confirm(cmd, err, "pinned checkpoint %s of job %s", name, id)
 		})
 }
 
 func (f *storeFlags) unpinCommand() *cobra.Command {
 	return f.verb("unpin RUN NAME", "Allows a checkpoint to be pruned again", "",
 		func(cmd *cobra.Command, s objstore.Store, id job.ID, name string) error {
-			return checkpoint.Unpin(cmd.Context(), s, id, name)
+			err := checkpoint.Unpin(cmd.Context(), s, id, name)
+			return confirm(cmd, err, "unpinned checkpoint %s of job %s", name, id)
 		})
 }
 
@@ -232,6 +234,9 @@ func pruneCheckpoints(cmd *cobra.Command, s objstore.Store, id job.ID, keep chec
 
 	if errors.Is(err, errDryRun) {
 		err = nil
+	}
+	if err == nil && len(removed) == 0 {
+		cmd.PrintErrln("no checkpoint is old enough to be removed")
 	}
 	return errors.Join(err, printList(cmd, removed))
 }

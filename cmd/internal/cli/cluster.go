@@ -20,7 +20,10 @@ func clusterCommand() *cobra.Command {
 // bundleFlags list the hosts and users that get a bundle: a directory with what they need to join or use the cluster.
 type bundleFlags struct {
 	bundle.Members
-	program string
+	settings    bundle.Settings
+	program     string
+	envFile     string
+	nodeEnvFile string
 }
 
 func (f *bundleFlags) add(cmd *cobra.Command) {
@@ -30,16 +33,26 @@ func (f *bundleFlags) add(cmd *cobra.Command) {
 	flags.StringSliceVar(&f.Users, "users", nil, "`names` of the people who submit jobs")
 	flags.StringSliceVar(&f.Admins, "admins", nil, "`names` of the people who also manage machines and the jobs of others")
 	flags.StringVar(&f.program, "program", "", "`file` of this version of carillon for the hosts' platform (default: this program)")
+	flags.StringVar(&f.envFile, "env-file", "", "`file` with lines of NAME=VALUE for the services, such as the store's credentials")
+	flags.StringVar(&f.nodeEnvFile, "node-env-file", "", "`file` that the nodes get instead of --env-file")
 	jsonFlag(cmd)
 }
 
 // write creates the bundles by calling writeBundles, and tells the user what to do with them. writeBundles gets the
 // path of the carillon executable to include in the hosts' bundles, and returns the bundles' paths.
-func (f bundleFlags) write(cmd *cobra.Command, dir string, writeBundles func(program string) ([]string, error)) error {
+func (f *bundleFlags) write(cmd *cobra.Command, dir string, writeBundles func(program string) ([]string, error)) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
+
+	if f.settings.CoordinatorEnv, err = readEnvFile(f.envFile); err != nil {
+		return err
+	}
+	if f.settings.NodeEnv, err = readEnvFile(f.nodeEnvFile); err != nil {
+		return err
+	}
+
 	bundles, err := writeBundles(cmp.Or(f.program, self))
 	if err != nil {
 		return err
@@ -58,8 +71,6 @@ func (f bundleFlags) write(cmd *cobra.Command, dir string, writeBundles func(pro
 
 func clusterInitCommand() *cobra.Command {
 	var f bundleFlags
-	var settings bundle.Settings
-	var envFile, nodeEnvFile string
 	cmd := &cobra.Command{
 		Use:   "init DIRECTORY",
 		Short: "Creates a cluster's certificate authority, and its bundles",
@@ -74,29 +85,21 @@ key of the certificate authority.`,
   scp -r team/hosts/c1 c1:bundle
   ssh -t c1 'sudo bundle/install; rm -r bundle'`,
 		Args: arguments(1, 1, "DIRECTORY"),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
+		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := required(cmd, "store"); err != nil {
 				return err
 			}
 
-			if settings.CoordinatorEnv, err = readEnvFile(envFile); err != nil {
-				return err
-			}
-			if settings.NodeEnv, err = readEnvFile(cmp.Or(nodeEnvFile, envFile)); err != nil {
-				return err
-			}
-
 			return f.write(cmd, args[0], func(program string) ([]string, error) {
-				return bundle.Init(args[0], settings, f.Members, program)
+				return bundle.Init(args[0], f.settings, f.Members, program)
 			})
 		},
 	}
 
 	f.add(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&settings.Store, "store", "", "`address` of the object store: s3://BUCKET/PREFIX, or a group's directory on all hosts")
-	flags.StringVar(&envFile, "env-file", "", "`file` with lines of NAME=VALUE for the services, such as the store's credentials")
-	flags.StringVar(&nodeEnvFile, "node-env-file", "", "`file` that the nodes get instead of --env-file")
+	flags.StringVar(&f.settings.Store, "store", "",
+		"`address` of the object store: s3://BUCKET/PREFIX, or a group's directory on all hosts")
 	return cmd
 }
 
@@ -106,7 +109,12 @@ func readEnvFile(path string) (string, error) {
 	}
 
 	text, err := os.ReadFile(path)
-	return string(text), err
+	if err != nil {
+		return "", err
+	}
+
+	// An empty file is not the same as none: it gives the nodes no credentials.
+	return cmp.Or(string(text), "\n"), nil
 }
 
 func clusterAddCommand() *cobra.Command {
@@ -117,7 +125,9 @@ func clusterAddCommand() *cobra.Command {
 		Long: `Writes bundles for further nodes and people, in the directory of carillon cluster init.
 
 A host or a person that already has a bundle gets a new one, with a new certificate or token.
-The old certificate stays valid. --coordinators accepts only the existing coordinators.`,
+The old certificate stays valid. --coordinators accepts only the existing coordinators.
+
+To change the store's credentials, pass --env-file, name all hosts, and install their bundles.`,
 		Example: `  carillon cluster add team --hosts gpu3 --users john.doe`,
 		Args:    arguments(1, 1, "DIRECTORY"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -125,7 +135,7 @@ The old certificate stays valid. --coordinators accepts only the existing coordi
 				return usage(cmd, "expected --hosts, --users, --admins or --coordinators")
 			}
 			return f.write(cmd, args[0], func(program string) ([]string, error) {
-				return bundle.Add(args[0], f.Members, program)
+				return bundle.Add(args[0], f.settings, f.Members, program)
 			})
 		},
 	}

@@ -27,7 +27,8 @@ func coordinatorsCommand() *cobra.Command {
 		"Removes a coordinator from the cluster, permanently, and ends its process. A majority of the\n"+
 			"coordinators (two of three) must be running.", arguments(1, 1, "NAME"),
 		func(cmd *cobra.Command, c *client.Client, args []string) error {
-			return c.RemoveCoordinator(cmd.Context(), args[0])
+			err := c.RemoveCoordinator(cmd.Context(), args[0])
+			return confirm(cmd, err, "removed coordinator %s", args[0])
 		})
 	remove.Example = `  carillon cluster coordinators remove c3`
 

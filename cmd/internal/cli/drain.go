@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"fmt"
-
 	"github.com/spf13/cobra"
 
 	"carillon/cluster/agent"
@@ -24,7 +22,8 @@ shutdown hooks, such as Kubernetes' preStop.`,
 		Args: arguments(0, 1, "MACHINE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return agent.Drain(cmd.Context(), dir)
+				err := agent.Drain(cmd.Context(), dir)
+				return confirm(cmd, err, "this machine has left")
 			}
 
 			c, err := f.dial(cmd)
@@ -33,11 +32,8 @@ shutdown hooks, such as Kubernetes' preStop.`,
 			}
 			defer c.Close()
 
-			if err := c.Drain(cmd.Context(), args[0]); err != nil {
-				return err
-			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s has left\n", args[0])
-			return err
+			err = c.Drain(cmd.Context(), args[0])
+			return confirm(cmd, err, "%s has left", args[0])
 		},
 	}
 

@@ -86,6 +86,7 @@ var hints = []struct {
 	{wraps(agent.ErrNameTaken), "--name sets it"},
 	{wraps(ssh.ErrNoQuorum), "--resume continues from the last checkpoint, also with other --hosts"},
 	{wraps(client.ErrNoAnswer), "check --coordinators; if a majority has lost its disks, see carillon cluster coordinators recover"},
+	{wraps(client.ErrUnknownCredential), "--force revokes it anyway"},
 	{wraps(agent.ErrNoCoordinators), "set --coordinators or --token-file"},
 	{wraps(ssh.ErrNoProgram), "pass the program for that platform with --program"},
 	{wraps(ssh.ErrConnection), "ssh HOST must work without a prompt, as after ssh-copy-id HOST; remove a host that is down from --hosts"},

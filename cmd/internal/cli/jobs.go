@@ -30,7 +30,8 @@ func jobsCommand() *cobra.Command {
 	history.Example = `  carillon jobs history`
 
 	cmd.AddCommand(list, statusCommand(), logsCommand(), cancelCommand())
-	cmd.AddCommand(holdCommand("hold", "Saves a job, and takes its machines away"), holdCommand("release", "Lets a held job run"))
+	cmd.AddCommand(holdCommand("hold", "held", "Saves a job, and takes its machines away"))
+	cmd.AddCommand(holdCommand("release", "released", "Lets a held job run"))
 	cmd.AddCommand(retryJobCommand(), updateJobCommand(), removeJobCommand(), limitsCommand(), history)
 	return cmd
 }
@@ -48,7 +49,8 @@ func removeJobCommand() *cobra.Command {
 		`Its checkpoints stay in the store, in the directory with the
 job's id. Delete that directory if you no longer need them, or to give the name to another job.`,
 		func(cmd *cobra.Command, c *client.Client, id job.ID) error {
-			return c.Forget(cmd.Context(), id)
+			err := c.Forget(cmd.Context(), id)
+			return confirm(cmd, err, "removed job %s from the list; its checkpoints stay in the store", id)
 		})
 }
 
@@ -81,7 +83,8 @@ func updateJobCommand() *cobra.Command {
 		if cmd.Flags().Changed("time-limit") {
 			u.TimeLimit = &s.TimeLimit
 		}
-		return c.Update(cmd.Context(), id, u)
+		err := c.Update(cmd.Context(), id, u)
+		return confirm(cmd, err, "updated job %s: %v", id, u)
 	})
 
 	cmd.Example = `  carillon jobs update mails --time-limit 2h`
@@ -90,10 +93,11 @@ func updateJobCommand() *cobra.Command {
 	return cmd
 }
 
-func holdCommand(verb, short string) *cobra.Command {
+func holdCommand(verb, done, short string) *cobra.Command {
 	return jobVerb(verb+" JOB", short, "", func(cmd *cobra.Command, c *client.Client, id job.ID) error {
 		held := verb == "hold"
-		return c.Update(cmd.Context(), id, ledger.Update{Held: &held})
+		err := c.Update(cmd.Context(), id, ledger.Update{Held: &held})
+		return confirm(cmd, err, "%s job %s", done, id)
 	})
 }
 
@@ -103,7 +107,8 @@ func retryJobCommand() *cobra.Command {
 recipe, priority and time limit. To follow it and fetch its result, repeat its submit command with
 --wait --resume.`,
 		func(cmd *cobra.Command, c *client.Client, id job.ID) error {
-			return c.Retry(cmd.Context(), id)
+			err := c.Retry(cmd.Context(), id)
+			return confirm(cmd, err, "returned job %s to the queue", id)
 		})
 }
 

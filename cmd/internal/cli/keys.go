@@ -36,7 +36,10 @@ func keysCommand() *cobra.Command {
 		Short:   "Revokes a key, even on a running server",
 		Args:    arguments(1, 1, "NAME"),
 		Example: `  carillon serve keys revoke alice`,
-		RunE:    func(_ *cobra.Command, args []string) error { return file.Revoke(args[0]) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			err := file.Revoke(args[0])
+			return confirm(cmd, err, "revoked the key of %s", args[0])
+		},
 	}
 
 	list := &cobra.Command{

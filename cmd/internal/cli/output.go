@@ -2,6 +2,7 @@ package cli
 
 import (
 	"encoding/json"
+	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -35,6 +36,16 @@ func printResult(cmd *cobra.Command, v any, text string) error {
 	}
 
 	_, err := io.WriteString(cmd.OutOrStdout(), text)
+	return err
+}
+
+// confirm says what a command has done, unless it has failed with err.
+func confirm(cmd *cobra.Command, err error, format string, args ...any) error {
+	if err != nil {
+		return err
+	}
+
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), format+"\n", args...)
 	return err
 }
 

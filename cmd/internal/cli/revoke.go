@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"os"
 
 	"github.com/spf13/cobra"
@@ -10,6 +11,7 @@ import (
 
 func revokeCommand() *cobra.Command {
 	var tokenFile string
+	var force bool
 	cmd := clusterVerb("revoke ROLE/NAME", "Revokes access to a cluster",
 		`Revokes a coordinator's, a node's or a user's access to the cluster, permanently. Its connections
 are closed, and no certificate with that name is accepted any more. To admit the machine
@@ -18,14 +20,19 @@ again, give it another name. A user's open jobs are held. It needs an administra
 With --token-file, no machine can join with that token any more. Those that have joined stay.`, nil,
 		func(cmd *cobra.Command, c *client.Client, args []string) error {
 			if tokenFile == "" {
-				return c.Revoke(cmd.Context(), args[0])
+				held, err := c.Revoke(cmd.Context(), args[0], force)
+				for _, id := range held {
+					fmt.Fprintln(cmd.OutOrStdout(), "held job", id)
+				}
+				return confirm(cmd, err, "revoked %s, and closed its connections", args[0])
 			}
 
 			token, err := os.ReadFile(tokenFile)
 			if err != nil {
 				return err
 			}
-			return c.RevokeToken(cmd.Context(), string(token))
+			err = c.RevokeToken(cmd.Context(), string(token), force)
+			return confirm(cmd, err, "revoked the token; the machines that have joined with it stay")
 		})
 
 	cmd.Example = `  carillon cluster revoke user/bob
@@ -37,5 +44,6 @@ With --token-file, no machine can join with that token any more. Those that have
 		return arguments(1, 1, "ROLE/NAME, such as node/n1")(cmd, args)
 	}
 	cmd.Flags().StringVar(&tokenFile, "token-file", "", "`file` with the join token to revoke")
+	cmd.Flags().BoolVar(&force, "force", false, "revoke a name that the cluster has no record of, or a token of another CA")
 	return cmd
 }
