@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"carillon/cluster/api"
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/run"
 	"carillon/train/roster"
@@ -20,8 +21,8 @@ func TestSleepIsNotSilenceOfTheCoordinators(t *testing.T) {
 		t.Errorf("after one request they count as silent for %v", mon.unanswered)
 	}
 
-	for range leaderTimeout / statusTimeout {
-		mon.noteAnswer(false, statusTimeout)
+	for range leaderTimeout / timeouts.Network {
+		mon.noteAnswer(false, timeouts.Network)
 	}
 	if mon.unanswered <= leaderTimeout {
 		t.Errorf("after a minute of requests they count as silent for %v", mon.unanswered)

@@ -212,7 +212,7 @@ func TestFollowerSaysThatItIsBehind(t *testing.T) {
 	})
 }
 
-// A node that cannot reach a member does not try to join, and soon stops fetching the state.
+// A node that cannot reach a member does not try to join, and fetches nothing.
 func TestFollowerThatMissesAMember(t *testing.T) {
 	testtool.Bubble(t, func(t *testing.T) {
 		s := largeJob(t, 400)
@@ -224,11 +224,9 @@ func TestFollowerThatMissesAMember(t *testing.T) {
 		s.follow(late, m...)
 		s.until("it notices", func() bool { return len(late.trainer.Status().Following.Unreachable) > 0 })
 
-		before := m[0].slicesAsked()
 		s.every(time.Second, "step 390", m[0].at(390))
-		if asked := m[0].slicesAsked(); before == 0 || asked != before || !late.trainer.Status().Following.Roster.IsZero() {
-			t.Errorf("late asked for %d slices before it noticed, and for %d in all; it reports %+v",
-				before, asked, late.trainer.Status().Following)
+		if asked := m[0].slicesAsked(); asked > 0 || !late.trainer.Status().Following.Roster.IsZero() {
+			t.Errorf("late asked for %d slices; it reports %+v", asked, late.trainer.Status().Following)
 		}
 	})
 }

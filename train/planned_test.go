@@ -104,7 +104,7 @@ func TestUnreachableJoinerSaysSo(t *testing.T) {
 		s.offer(s.roster(roster.Planned, m[0], m[1], walled))
 
 		began := time.Now()
-		s.until("its report", func() bool { return len(walled.Status().Following.Unreachable) == 2 })
+		s.until("its report", func() bool { return len(walled.trainer.Status().Following.Unreachable) == 2 })
 		if took := time.Since(began); took > timeouts.Network+time.Second {
 			t.Errorf("it has reported after %v", took)
 		}

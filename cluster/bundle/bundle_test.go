@@ -81,7 +81,7 @@ func TestWhoGetsWhichSecret(t *testing.T) {
 
 func TestAdd(t *testing.T) {
 	initCluster(t, bucket)
-	if _, err := Add(".", Members{Nodes: []string{"c2.example", "gpu2"}, Users: []string{"bob"}}, program); err != nil {
+	if _, err := Add(".", Settings{}, Members{Nodes: []string{"c2.example", "gpu2"}, Users: []string{"bob"}}, program); err != nil {
 		t.Fatal(err)
 	}
 
@@ -105,7 +105,7 @@ func TestAdd(t *testing.T) {
 		"expected a host name": {Nodes: []string{"a.$(reboot)"}},
 		`name "../ca"`:         {Users: []string{"../ca"}},
 	} {
-		if _, err := Add(".", members, program); !strings.Contains(fmt.Sprint(err), want) {
+		if _, err := Add(".", Settings{}, members, program); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%+v: %v, want %q", members, err, want)
 		}
 	}

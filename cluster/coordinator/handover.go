@@ -78,7 +78,7 @@ type tenure struct {
 
 const (
 	// maxBackOff is how often the wait before a resignation is doubled, at most.
-	maxBackOff = 2
+	maxBackOff = 3
 	// backOffMemory is how long after a resignation the back-off is reset.
 	backOffMemory = 10 * time.Minute
 )
@@ -132,7 +132,7 @@ func (c *Coordinator) supervise(ctx context.Context) {
 
 		next, why := successor(c.ownReport(now), c.otherReports(now))
 		isUnfit := next != nil && c.ledger.Elected()
-		mustResign := t.update(now, isUnfit, c.cfg.Patience)
+		mustResign := t.update(now, isUnfit, c.cfg.Patience*2/5) // the time of two reports
 		if !mustResign {
 			continue
 		}

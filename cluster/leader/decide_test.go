@@ -12,6 +12,7 @@ import (
 	"carillon/cluster/schedule"
 	"carillon/cluster/wire"
 	"carillon/internal/errcode"
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/objstore"
 	"carillon/train/roster"
@@ -198,7 +199,7 @@ func disconnected(v *view) {
 	}
 }
 
-func silent(v *view)         { v.now = start.Add(3 * time.Second) }
+func silent(v *view)         { v.now = start.Add(timeouts.Network + time.Second) }
 func noFingerprint(v *view)  { v.job.Fingerprint.Hash = "" }
 func notClaimed(v *view)     { v.job.Incarnation = 0 }
 func storeNotOpened(v *view) { v.memory.storeOpened = false }

@@ -8,6 +8,7 @@ import (
 	"net"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -257,21 +258,25 @@ func TestACandidateKnowsNoLeader(t *testing.T) {
 	addr := raft.ServerAddress(ps[0].Addr)
 	oldLeader := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(ps[1].ID), Addr: []byte(ps[1].Addr)}
 
+	// The heartbeats overlap the start of the election. They end when the voter rejects the old term.
+	var heartbeats sync.WaitGroup
+	heartbeats.Go(func() {
+		heartbeat := &raft.AppendEntriesRequest{RPCHeader: oldLeader, Term: bootstrapTerm}
+		for reply := new(raft.AppendEntriesResponse); reply.Term <= bootstrapTerm; {
+			if l.transport.AppendEntries(id, addr, heartbeat, reply) != nil {
+				return
+			}
+		}
+	})
+
 	handover := &raft.TimeoutNowRequest{RPCHeader: oldLeader}
 	if err := l.transport.TimeoutNow(id, addr, handover, &raft.TimeoutNowResponse{}); err != nil {
 		t.Fatal(err)
 	}
+	heartbeats.Wait()
 
-	// A real heartbeat arrives just before the candidate starts its term. One of the new term has the same effect.
-	const newTerm = 2
-	testtool.Until(t, "an election", func() bool { return l.raft.CurrentTerm() == newTerm })
-	heartbeat := &raft.AppendEntriesRequest{RPCHeader: oldLeader, Term: newTerm}
-	if err := l.transport.AppendEntries(id, addr, heartbeat, &raft.AppendEntriesResponse{}); err != nil {
-		t.Fatal(err)
-	}
-
-	if l.raft.State() == raft.Candidate && l.Leader() != "" {
-		t.Errorf("a candidate says that %s leads", l.Leader())
+	if got := l.Leader(); got != "" {
+		t.Errorf("a voter in state %v says that %s leads", l.raft.State(), got)
 	}
 }
 

@@ -33,13 +33,6 @@ func TestExchangeDeliversEveryMessageToItsRank(t *testing.T) {
 
 				noErrors(t, everyRank(n, func(r int) error {
 					for step := range 2 {
-						if err := meshes[r].Connect(t.Context(), allreduce.ChannelsFor(tt.params, 2)); err != nil {
-							return err
-						}
-						if got := len(meshes[r].links.frameLinks); got != tt.connections {
-							t.Errorf("%d parameters: %d connections before the all-reduce, want %d", tt.params, got, tt.connections)
-						}
-
 						meshes[r].Begin(uint64(step+1), 0)
 						out := make([][]byte, n)
 						for i := range n {

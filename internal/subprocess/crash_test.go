@@ -5,8 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-
-	"carillon/internal/testtool"
 )
 
 func TestExitErrorQuotesACrash(t *testing.T) {
@@ -20,7 +18,7 @@ func TestExitErrorQuotesACrash(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	testtool.Receive(t, p.Done())
+	<-p.Done()
 
 	const want = "F0102 Check failed; SIGABRT: abort (exit status 2)"
 	if err := p.ExitError(); err.Error() != want || !errors.Is(err, p.Err()) {

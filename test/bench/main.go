@@ -48,12 +48,17 @@ func main() {
 	pairs := flag.Uint("pairs", 0, "the `number` of pairs with -jobs (default 5) or -methods (default 10)")
 	repeat := flag.String("repeat", "",
 		"only repeat the run of a language model in this `directory` with Trainer, and print its validation loss")
+	printed := flag.String("print-job", "", "only print the run in this `directory` as a job for jobs.py or ddp.py")
 	flag.Parse()
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	if *repeat != "" {
 		exit(repeatWithTrainer(ctx, *repeat))
+	}
+
+	if *printed != "" {
+		exit(writeTrainerJob(os.Stdout, *printed))
 	}
 
 	var r report

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -40,20 +41,25 @@ func trainerCommand(ctx context.Context, verb, out string) *exec.Cmd {
 
 // repeatWithTrainer repeats the run in a directory on the same batches, and prints the validation loss.
 func repeatWithTrainer(ctx context.Context, dir string) error {
-	t, err := trainerJobOf(dir)
-	if err != nil {
-		return err
-	}
-	text, err := json.Marshal(t)
-	if err != nil {
+	var text bytes.Buffer
+	if err := writeTrainerJob(&text, dir); err != nil {
 		return err
 	}
 
 	cmd := trainerCommand(ctx, "loss", filepath.Join(dir, "trainer"))
-	cmd.Stdin = bytes.NewReader(text)
+	cmd.Stdin = &text
 	cmd.Stdout = os.Stdout
 	cmd.Stderr = os.Stderr
 	return cmd.Run()
+}
+
+// writeTrainerJob writes the job of the run in a directory as JSON.
+func writeTrainerJob(w io.Writer, dir string) error {
+	t, err := trainerJobOf(dir)
+	if err != nil {
+		return err
+	}
+	return json.NewEncoder(w).Encode(t)
 }
 
 // trainerJobOf returns the job of the run in a directory. The run need not have ended.

@@ -17,6 +17,7 @@ import (
 	"carillon/backend"
 	"carillon/cluster/ledger"
 	"carillon/export/infertest"
+	"carillon/internal/timeouts"
 	"carillon/run"
 	"carillon/train"
 )
@@ -358,7 +359,7 @@ func (c *chaos) strike() {
 
 func (c *chaos) begin(f fault, machines []string) {
 	wasted := c.wasted[f.name]
-	lasts := c.between(time.Second, 12*time.Second)
+	lasts := c.between(time.Second, 2*timeouts.Network) // Half of the faults outlast the timeout.
 	end := f.begin(c, machines)
 	a := activeFault{fault: f, machines: machines, due: time.Now().Add(lasts), end: end}
 	if c.wasted[f.name] == wasted {

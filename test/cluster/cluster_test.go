@@ -75,6 +75,14 @@ func (c *cluster) addresses(names string) string {
 	return strings.Join(all, ",")
 }
 
+// coordinatorHosts lists the coordinators as the machines know them: by name, if they have their own /etc/hosts.
+func (c *cluster) coordinatorHosts() string {
+	if c.hosts["c1"].ns == "" {
+		return c.addresses(coordinatorNames)
+	}
+	return coordinatorNames
+}
+
 func (c *cluster) path(parts ...string) string {
 	return filepath.Join(append([]string{c.dir}, parts...)...)
 }
@@ -106,7 +114,7 @@ func create(t *testing.T) *cluster {
 		devices: []string{"--devices", "cpu", "--backend", "auto"},
 	}
 	c.buildProgram()
-	c.hosts = makeHosts(t, "c1", "c2", "c3", "n1", "n2", "n3", "n4", "n5", "s3")
+	c.hosts = makeHosts(t, "c1", "c2", "c3", "n1", "n2", "n3", "n4", "n5", "s3", "n6", "n7", "n8")
 	c.startStore()
 
 	c.carillon("cluster", "ca", "init", c.path("ca"))
@@ -118,7 +126,7 @@ func create(t *testing.T) *cluster {
 	}
 
 	c.token = c.path("token")
-	token := c.carillon("cluster", "ca", "token", "--dir", c.path("ca"), "--coordinators", c.addresses(coordinatorNames),
+	token := c.carillon("cluster", "ca", "token", "--dir", c.path("ca"), "--coordinators", c.coordinatorHosts(),
 		"--ttl", "24h", "--uses", "1000")
 	if err := os.WriteFile(c.token, []byte(token), 0o600); err != nil {
 		t.Fatal(err)
@@ -164,8 +172,7 @@ func (c *cluster) startCoordinator(name string) {
 	args := []string{
 		c.bin, "coordinator",
 		"--name", name,
-		"--coordinators", c.addresses(coordinatorNames),
-		"--advertise", h.ip,
+		"--coordinators", c.coordinatorHosts(),
 		"--tls", c.path("tls", name),
 		"--store", c.store,
 		"--dir", c.path("state", name),
@@ -175,8 +182,7 @@ func (c *cluster) startCoordinator(name string) {
 
 // startNode starts a node that accepts connections.
 func (c *cluster) startNode(name string) {
-	h := c.hosts[name]
-	c.startNodeWith(name, nil, append(h.listen(7402), "--advertise", h.ip)...)
+	c.startNodeWith(name, nil, c.hosts[name].listen(7402)...)
 }
 
 // startNodeWith starts a node with more environment variables and flags.
@@ -341,7 +347,7 @@ func TestClusterMakesTheSameBits(t *testing.T) {
 	}
 	h := c.hosts["n2"]
 	metadataEnv := []string{"AWS_EC2_METADATA_DISABLED=false", "AWS_EC2_METADATA_SERVICE_ENDPOINT=http://" + h.ip + ":1338"}
-	c.startNodeWith("n2", metadataEnv, append(h.listen(7402), "--spot", "aws", "--advertise", h.ip)...)
+	c.startNodeWith("n2", metadataEnv, append(h.listen(7402), "--spot", "aws")...)
 
 	var out bytes.Buffer
 	c.job = c.runLocal("submit", &out, append([]string{c.bin, "submit", "--wait", "--out", c.path("out")}, recipe...)...)

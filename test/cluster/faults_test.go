@@ -34,6 +34,7 @@ var faults = []fault{
 	{"a node is cut off", oneNode, links(link{cut: true})},
 	{"a node does not reach the coordinators", oneNode, cutFrom(coordinatorNames)},
 	{"a node has a slow link", oneNode, links(link{delay: 50 * time.Millisecond, bytesPerSec: 500e3})},
+	{"a node has a slow link with a deep queue", oneNode, links(deepQueue)},
 	{"a node has a link that loses packets", oneNode, links(link{loss: 0.03})},
 	{"two nodes do not reach each other", twoNodes, cutApart},
 	{"a node does not reach another", twoNodes, cutOneWay},

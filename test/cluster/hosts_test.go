@@ -18,12 +18,17 @@ type host struct {
 	name, ip string
 	ns       string // network namespace; empty without namespaces
 	net      *network
+	etcHosts string // the file that the host sees as /etc/hosts
+	cores    string // the cores that the host may use, as for taskset(1); empty for all
 	cgroup   string // directory of the control group; empty without a CPU limit
 }
 
 const (
 	// subnet is the prefix of the simulated machines' IP addresses.
 	subnet = "10.213.77."
+
+	// dockerIP is the address of every host's first interface, which leads nowhere, like Docker's bridge.
+	dockerIP = "172.17.0.1"
 
 	// here is the last byte of the test process's own address.
 	here = 254
@@ -58,12 +63,29 @@ func makeNamespaces(t *testing.T, names []string) (map[string]host, error) {
 			ns:   fmt.Sprintf("carillon%d-%s", os.Getpid(), name),
 			net:  n,
 		}
+		h.etcHosts = writeEtcHosts(t, name, names)
 		if err := h.create(t); err != nil {
 			return nil, err
 		}
 		hosts[name] = h
 	}
 	return hosts, nil
+}
+
+// writeEtcHosts writes a file like that of Debian and Ubuntu, which map a host's own name to a loopback address.
+func writeEtcHosts(t *testing.T, own string, all []string) (path string) {
+	text := "127.0.0.1 localhost\n127.0.1.1 " + own + "\n"
+	for i, name := range all {
+		if name != own {
+			text += fmt.Sprintf("%s%d %s\n", subnet, i+1, name)
+		}
+	}
+
+	path = filepath.Join(t.TempDir(), "hosts")
+	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	return path
 }
 
 func loopbackHosts(names []string) map[string]host {
@@ -81,10 +103,17 @@ func (h host) create(t *testing.T) error {
 	}
 	t.Cleanup(func() { _ = ip("netns", "del", h.ns) })
 
-	if err := ip("-n", h.ns, "link", "set", "lo", "up"); err != nil {
-		return err
+	for _, command := range []string{"link set lo up", "link add docker0 up type bridge", "addr add " + dockerIP + "/16 dev docker0"} {
+		if err := h.configure(command); err != nil {
+			return err
+		}
 	}
 	return h.net.connect(h.ns, "eth0", h.address())
+}
+
+// configure runs a command of ip(8) on the host.
+func (h host) configure(command string) error {
+	return ip(append([]string{"-n", h.ns}, strings.Fields(command)...)...)
 }
 
 // address returns the last byte of the host's IP address.
@@ -110,7 +139,11 @@ type process struct {
 func (h host) run(t *testing.T, name string, env []string, stdout io.Writer, command ...string) *process {
 	t.Helper()
 	if h.ns != "" {
-		command = append([]string{"ip", "netns", "exec", h.ns}, command...)
+		const withEtcHosts = `mount --bind "$0" /etc/hosts && exec "$@"`
+		command = append([]string{"ip", "netns", "exec", h.ns, "sh", "-c", withEtcHosts, h.etcHosts}, command...)
+	}
+	if h.cores != "" {
+		command = append([]string{"taskset", "--cpu-list", h.cores}, command...)
 	}
 	command = h.enterCgroup(command)
 

@@ -36,7 +36,7 @@ func TestJoining(t *testing.T) {
 
 	c := createChaos(t, fmt.Sprintf(largeLayers, *layers), 0.4)
 	for _, name := range names(nodeNames)[:4] {
-		c.hosts[name].net.limitCard(c.hosts[name], cardSpeed)
+		c.hosts[name].net.limitCard(c.hosts[name], link{bytesPerSec: cardSpeed})
 	}
 	for _, name := range names(nodeNames)[:3] {
 		c.startNode(name)

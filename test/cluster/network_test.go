@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -16,6 +18,7 @@ type network struct {
 	ports map[byte]*os.File // TUN devices, by the last byte of the machine's address
 	links map[[2]byte]link  // links by sender and receiver; a link without an entry is perfect
 	pipes map[[2]byte]*pipe // queues of slow links; they outlast the fault, so that packets stay in order
+	sent  map[[2]byte]int   // bytes by sender and receiver, with the headers of IP and TCP
 	done  chan struct{}
 }
 
@@ -24,8 +27,12 @@ type link struct {
 	cut         bool
 	loss        float64 // probability that a packet is lost
 	delay       time.Duration
-	bytesPerSec float64 // bandwidth; 0 means no limit
+	bytesPerSec float64       // bandwidth; 0 means no limit
+	queue       time.Duration // how long packets may wait for the link; 0 means queueTime
 }
+
+// deepQueue is a link of 10 Mbit/s whose router buffers a second of traffic.
+var deepQueue = link{bytesPerSec: 10e6 / 8, queue: time.Second}
 
 // packetSize is the network's MTU. Large packets cost this process less time.
 const packetSize = 9000
@@ -35,6 +42,7 @@ func newNetwork(t *testing.T) *network {
 		ports: map[byte]*os.File{},
 		links: map[[2]byte]link{},
 		pipes: map[[2]byte]*pipe{},
+		sent:  map[[2]byte]int{},
 		done:  make(chan struct{}),
 	}
 	t.Cleanup(n.close)
@@ -67,6 +75,7 @@ func (n *network) connect(namespace, device string, address byte) error {
 	for _, args := range [][]string{
 		in("addr", "add", fmt.Sprintf("%s%d/24", subnet, address), "dev", device),
 		in("link", "set", device, "mtu", fmt.Sprint(packetSize), "txqueuelen", "2000", "up"),
+		in("route", "replace", subnet+"0/24", "dev", device, "congctl", "cubic"), // as in most distributions
 	} {
 		if err := ip(args...); err != nil {
 			f.Close()
@@ -103,6 +112,7 @@ func (n *network) forward(from byte, f *os.File) {
 // carry drops, delays or delivers a packet. way holds its sender and its receiver.
 func (n *network) carry(way [2]byte, packet []byte) {
 	n.mu.Lock()
+	n.sent[way] += len(packet)
 	if card := [2]byte{anyone, way[1]}; n.pipes[card] != nil {
 		way = card
 	}
@@ -133,12 +143,27 @@ func (n *network) set(from, to host, l link) {
 	}
 }
 
+func (n *network) bytesSent(from, to host) int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.sent[[2]byte{from.address(), to.address()}]
+}
+
+// renumber gives a running host another address, as DHCP may.
+func (n *network) renumber(h host, address byte) error {
+	n.mu.Lock()
+	n.ports[address] = n.ports[h.address()]
+	n.mu.Unlock()
+
+	return errors.Join(h.configure("addr flush dev eth0"), h.configure(fmt.Sprintf("addr add %s%d/24 dev eth0", subnet, address)))
+}
+
 // anyone is the sender address of a link that all senders share.
 const anyone = 0
 
 // limitCard limits what a machine receives from all others together, like a network card.
-func (n *network) limitCard(h host, bytesPerSec float64) {
-	n.set(host{ip: subnet + "0"}, h, link{bytesPerSec: bytesPerSec})
+func (n *network) limitCard(h host, l link) {
+	n.set(host{ip: subnet + "0"}, h, l)
 }
 
 // pipe delivers the packets of a slow link, in order.
@@ -187,7 +212,7 @@ func (p *pipe) send(packet []byte, l link) {
 	if p.free.Before(now) {
 		p.free = now
 	}
-	if p.free.Sub(now) > queueTime {
+	if p.free.Sub(now) > cmp.Or(l.queue, queueTime) {
 		return
 	}
 

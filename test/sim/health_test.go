@@ -10,6 +10,7 @@ import (
 	"carillon/cluster/api"
 	"carillon/cluster/leader"
 	"carillon/cluster/ledger"
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/objstore"
 )
@@ -215,7 +216,7 @@ func TestTemporaryClusterEndsWithTheCause(t *testing.T) {
 func TestSecondMachineOfANameIsRefused(t *testing.T) {
 	scenario(t, usual, func(w *world) {
 		first := w.train(long, 1, "", 1)[0]
-		w.until("the clone has exited", 10*time.Second, w.startMachine(first.name).hasLeft)
+		w.until("the clone has exited", timeouts.Network+5*time.Second, w.startMachine(first.name).hasLeft)
 		if !w.isMember(first) || len(w.rosters()) != 1 {
 			w.errorf("the rosters are %+v", w.rosters())
 		}

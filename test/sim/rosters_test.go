@@ -10,6 +10,7 @@ import (
 	"carillon/allreduce"
 	"carillon/cluster/ledger"
 	"carillon/internal/testtool"
+	"carillon/internal/timeouts"
 	"carillon/train/nettest"
 	"carillon/train/roster"
 )
@@ -60,11 +61,11 @@ func TestSumFailsOnlyOnTheLeaver(t *testing.T) {
 	scenario(t, withSpares, func(w *world) {
 		m := w.train(long, 2, "", 3)
 		joiner := w.addMachine()
-		w.net.Break(nettest.Fault{Firewall: true}, nettest.Way{From: m[0].name, To: joiner.name})
 		w.until("it has joined", time.Minute, func() bool { return w.isMember(joiner) })
+		w.net.Break(nettest.Fault{Firewall: true}, nettest.Way{From: m[0].name, To: joiner.name})
 
 		w.drain(m[0])
-		w.until("it has left", 10*time.Second, m[0].hasLeft)
+		w.until("it has left", timeouts.Network+5*time.Second, m[0].hasLeft)
 	})
 }
 
@@ -208,4 +209,52 @@ func TestHalfReachableNodeHoldsUpNobody(t *testing.T) {
 			w.until("one has joined, and one has left", 12*time.Second, func() bool { return w.isMember(good) && m[2].hasLeft() })
 		})
 	}
+}
+
+// Nobody can connect to m1, which is ready together with m2, or before it, or after it.
+func TestHealthyMachinesTrainWithoutAnUnreachableOne(t *testing.T) {
+	for _, tt := range []struct {
+		healthy                int
+		badDelay, healthyDelay time.Duration
+	}{
+		{healthy: 1},
+		{healthy: 2, healthyDelay: 20 * time.Second},
+		{healthy: 1, badDelay: 20 * time.Second},
+	} {
+		simulate(t, usual, func(w *world) {
+			w.after(tt.badDelay, func() { w.startMachine("m1", oneDevice) })
+			for _, name := range []string{"m2", "m3"}[:tt.healthy] {
+				w.net.Break(nettest.Fault{Firewall: true}, nettest.Way{From: name, To: "m1"})
+				w.after(tt.healthyDelay, func() { w.startMachine(name, oneDevice) })
+			}
+
+			w.mustSubmit("a", long, "nodes: 2\nmin_nodes: 1\n")
+			w.statusSays("on m1 with --advertise", time.Minute)
+			w.until("the healthy machines train", 10*time.Second, func() bool {
+				return len(w.members()) == tt.healthy && w.members()[0].Machine == "m2"
+			})
+
+			if tt.badDelay > 0 && len(w.rosters()) > 1 {
+				w.errorf("the joining node has disturbed the member: %+v", w.rosters())
+			}
+			if saved := w.cluster.current().SavedStep(); tt.healthyDelay > 0 && saved == 0 {
+				w.errorf("the steps of m1 are lost")
+			}
+			w.awaitStep(w.step() + 5)
+		})
+	}
+}
+
+// Heartbeats, handshakes and pings all take three seconds.
+func TestLateRepliesLoseNoNode(t *testing.T) {
+	inTeam(t, usual, 0, func(w *world) {
+		w.train(long, 1, "", 3)
+		w.net.Break(nettest.Fault{Delay: 1500 * time.Millisecond}, slices.Concat(bothWays("m1", "c"), bothWays("m1", "m2"))...)
+		w.slowDown()
+
+		joiner := w.addMachine()
+		w.until("it has joined", 5*time.Minute, func() bool { return w.isMember(joiner) })
+		sleep(w.ctx, time.Minute)
+		w.checkNoForcedRoster()
+	})
 }

@@ -68,7 +68,10 @@ func (v *view) replaceMembers(lockedOut []Heartbeat) (Roster, string) {
 }
 
 // BrokenLink says that the node named From gets no answer from the node named To, whose address is Addr.
-type BrokenLink struct{ From, To, Addr string }
+type BrokenLink struct {
+	From, To, Addr string
+	NextTry        time.Time // zero if the node keeps trying
+}
 
 // BrokenLinks returns the connections whose failure keeps a node out of cur.
 func BrokenLinks(now time.Time, cur Roster, hb Heartbeat) (links []BrokenLink) {
@@ -76,22 +79,22 @@ func BrokenLinks(now time.Time, cur Roster, hb Heartbeat) (links []BrokenLink) {
 		return nil
 	}
 
-	suspects, accusers := map[string]bool{}, map[string]bool{}
+	suspects, accusers := map[string]time.Time{}, map[string]time.Time{}
 	for _, f := range cur.Failures {
 		switch {
 		case f.From == hb.Name && f.keepsApart(now):
-			suspects[f.To] = true
+			suspects[f.To] = f.Time.Add(f.pause())
 		case f.To == hb.Name && f.keepsApart(now):
-			accusers[f.From] = true
+			accusers[f.From] = f.Time.Add(f.pause())
 		}
 	}
 
 	for _, m := range cur.Members {
-		if suspects[m.Name] || slices.Contains(hb.Unreachable, m.ID) {
-			links = append(links, BrokenLink{From: hb.Name, To: m.Name, Addr: m.Addr})
+		if next, ok := suspects[m.Name]; ok || slices.Contains(hb.Unreachable, m.ID) {
+			links = append(links, BrokenLink{From: hb.Name, To: m.Name, Addr: m.Addr, NextTry: next})
 		}
-		if accusers[m.Name] || slices.Contains(hb.UnreachedBy, m.ID) {
-			links = append(links, BrokenLink{From: m.Name, To: hb.Name, Addr: hb.Addr})
+		if next, ok := accusers[m.Name]; ok || slices.Contains(hb.UnreachedBy, m.ID) {
+			links = append(links, BrokenLink{From: m.Name, To: hb.Name, Addr: hb.Addr, NextTry: next})
 		}
 	}
 	return links
@@ -99,5 +102,9 @@ func BrokenLinks(now time.Time, cur Roster, hb Heartbeat) (links []BrokenLink) {
 
 // String describes the failure.
 func (l BrokenLink) String() string {
-	return fmt.Sprintf("%s gets no answer from %s at %s", l.From, l.To, l.Addr)
+	text := fmt.Sprintf("%s gets no answer from %s at %s", l.From, l.To, l.Addr)
+	if !l.NextTry.IsZero() {
+		text += fmt.Sprintf(" (next try at %s UTC)", l.NextTry.UTC().Format(time.TimeOnly))
+	}
+	return text
 }

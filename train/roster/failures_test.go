@@ -194,8 +194,8 @@ func TestKeptOutNamesNodeAndAddress(t *testing.T) {
 
 	got := KeptOut(start.Add(time.Second), cur, heartbeat("c", 0, 9))
 	for _, want := range []string{
-		"a got no valid answer from this node at c; next try at 00:00:10 UTC",
-		"this node got no valid answer from b at b; next try at 00:00:20 UTC",
+		"a gets no answer from c at c (next try at 00:00:10 UTC)",
+		"c gets no answer from b at b (next try at 00:00:20 UTC)",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("KeptOut = %q, want %q in it", got, want)
@@ -206,7 +206,7 @@ func TestKeptOutNamesNodeAndAddress(t *testing.T) {
 		t.Errorf("after the pause KeptOut = %q, want nothing", got)
 	}
 	if got, want := KeptOut(start.Add(time.Minute), cur, heartbeat("c", 0, 9, unreachable("b"))),
-		"this node gets no answer from b at b"; got != want {
+		"c gets no answer from b at b"; got != want {
 		t.Errorf("KeptOut = %q, want %q", got, want)
 	}
 	if got := KeptOut(start, cur, heartbeat("b", 5, 9)); got != "" {

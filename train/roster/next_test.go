@@ -542,7 +542,7 @@ func TestFollowers(t *testing.T) {
 		heartbeat("h", 0, 0),
 	}
 
-	if got, want := Followers(start, cur, append(members, spares...), p), []job.NodeID{"e-1", "g-1"}; !slices.Equal(got, want) {
+	if got, want := Followers(start, cur, append(members, spares...), p), []job.NodeID{"e-1", "g-1", "d-1"}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 	if got := Followers(start, cur, []Heartbeat{heartbeat("a", 4, 9, disconnected), heartbeat("d", 0, 0)}, p); len(got) > 0 {
