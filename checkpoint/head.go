@@ -50,6 +50,9 @@ func (h Head) IsClaimedByOther(ledger string) bool {
 	return h.Ledger != "" && h.Ledger != ledger
 }
 
+// IsRebuilt reports whether RestoreTo has written HEAD in place of a damaged one, and no ledger has claimed it since.
+func (h Head) IsRebuilt() bool { return h.Ledger == "" && h.Manifest != "" }
+
 // MayExist reports whether a job may have a HEAD. It returns true if the store cannot be read.
 func MayExist(ctx context.Context, store objstore.Store, id job.ID) bool {
 	_, _, err := ReadHead(ctx, store, id)

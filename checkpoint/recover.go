@@ -147,8 +147,8 @@ func RestoreTo(ctx context.Context, store objstore.Store, m Manifest) error {
 	return restoreFrom(ctx, store, now, m)
 }
 
-// rebuildHead replaces the unreadable HEAD that has the given ETag. The new one counts higher than all stored checkpoints, and belongs
-// to no ledger. A ledger that runs the job may have counted still higher, so it must claim HEAD again.
+// rebuildHead replaces the unreadable HEAD that has the given ETag. The new one has a higher incarnation and generation than
+// all stored checkpoints, and belongs to no ledger. A ledger that runs the job may have higher ones, so it must claim HEAD again.
 func rebuildHead(ctx context.Context, store objstore.Store, tag string, m Manifest) error {
 	stored, err := scan(ctx, store, m.Job)
 	if err != nil {

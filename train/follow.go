@@ -23,11 +23,11 @@ var errTooSlow = errors.New("the job changes its state faster than this machine 
 // Following is the report of a node that is not a member, but keeps up with the members' steps,
 // so that it can join.
 type Following struct {
-	Roster      job.RosterNumber // roster that the node has (nearly) caught up with; zero if it is behind
-	Unreachable []job.NodeID     // members that do not answer the node
-	UnreachedBy []job.NodeID     // members that answer, but cannot connect to the node
-	TooSlow     bool             // the job changes the state faster than the node receives it
-	NeedsPause  time.Duration    // how long the members must pause for the node to catch up; 0 if they need not
+	Roster          job.RosterNumber // roster that the node has (nearly) caught up with; zero if it is behind
+	Unreachable     []job.NodeID     // members that do not answer the node
+	UnreachableFrom []job.NodeID     // members that answer, but cannot connect to the node
+	TooSlow         bool             // the job changes the state faster than the node receives it
+	NeedsPause      time.Duration    // how long the members must pause for the node to catch up; 0 if they need not
 }
 
 // joiner keeps a node that is not yet a member up to date with the members' steps. Only the trainer's goroutine
@@ -83,7 +83,7 @@ func (j *joiner) follow(ctx context.Context, r roster.Roster) (started bool, _ e
 
 		var report Following
 		report, isConnected = j.reachability.update(r, asked, others)
-		if len(report.Unreachable)+len(report.UnreachedBy) > 0 {
+		if len(report.Unreachable)+len(report.UnreachableFrom) > 0 {
 			// This node cannot join, so it fetches nothing.
 			j.membership.setFollowing(report)
 			wait.Sleep(ctx, timeouts.Keepalive, changed)

@@ -59,18 +59,17 @@ type connectivity struct {
 	hasDialed bool
 }
 
-// reset begins to test the connections to the members of r. Those that have already dialed back need not do so again.
+// reset begins to test the connections to the members of r.
 func (c *reachability) reset(r roster.Roster, self job.NodeID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	members := map[job.NodeID]*connectivity{}
+	c.members = map[job.NodeID]*connectivity{}
 	for _, m := range r.Members {
-		if old := c.members[m.ID]; m.ID != self {
-			members[m.ID] = &connectivity{hasDialed: old != nil && old.hasDialed}
+		if m.ID != self {
+			c.members[m.ID] = &connectivity{}
 		}
 	}
-	c.members = members
 }
 
 // answerDialBack records that a member has reached this node.
@@ -106,7 +105,7 @@ func (c *reachability) update(r roster.Roster, sent time.Time, answers []handsha
 			failed.Unreachable = append(failed.Unreachable, member.ID)
 		}
 		if m.inbound.isLong() {
-			failed.UnreachedBy = append(failed.UnreachedBy, member.ID)
+			failed.UnreachableFrom = append(failed.UnreachableFrom, member.ID)
 		}
 	}
 	return failed, allWork

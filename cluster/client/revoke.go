@@ -17,10 +17,10 @@ import (
 var ErrUnknownCredential = errors.New("nothing was revoked")
 
 // Revoke permanently revokes the certificates with a name of the form ROLE/NAME, and returns the user's open jobs, which are now held.
-// Unless force is set, the cluster must know the name.
+// Unless force is set, the cluster must know the name. The name token/ID revokes a join token.
 func (c *Client) Revoke(ctx context.Context, name string, force bool) (held []job.ID, _ error) {
 	owner, err := pki.ParseName(name)
-	if err != nil {
+	if err != nil && !strings.HasPrefix(name, api.TokenPrefix) {
 		return nil, err
 	}
 
@@ -63,6 +63,9 @@ func (c *Client) knownCertificates(ctx context.Context) ([]string, error) {
 	known := slices.Concat(cluster.Certificates, cluster.Revoked, []string{c.sender.Certificate.String()})
 	for _, p := range cluster.Coordinators {
 		known = append(known, pki.Name{Role: pki.Coordinator, Name: job.NodeID(p.ID).Name()}.String())
+	}
+	for id := range cluster.Tokens {
+		known = append(known, api.TokenPrefix+id)
 	}
 	for _, m := range machines {
 		known = append(known, pki.Name{Role: pki.Node, Name: m.Name}.String())

@@ -25,7 +25,7 @@ type JoinRequest struct {
 	Request []byte `json:"request"`        // certificate signing request, DER
 }
 
-// join issues a certificate to a machine that has no valid one. Followers redirect the request to the leader, because
+// join issues a certificate to a machine that has no valid one. Followers leave the request to the leader, because
 // they may not know all revocations yet.
 func (c *Coordinator) join(payload []byte) ([]byte, error) {
 	var j JoinRequest
@@ -34,7 +34,7 @@ func (c *Coordinator) join(payload []byte) ([]byte, error) {
 	}
 
 	if c.ledger.Term() == 0 {
-		return nil, &wire.NotLeaderError{Addr: c.leaderAddr()}
+		return nil, wire.ErrNotLeader
 	}
 
 	if len(j.Cert) > 0 {

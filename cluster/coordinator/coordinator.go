@@ -145,7 +145,6 @@ func (c *Coordinator) newLeader() *leader.Leader {
 		MetricsFile: metricsFile,
 		StoreAddr:   c.cfg.StoreAddr,
 		OutputDir:   c.cfg.OutputDir,
-		LeaderAddr:  c.leaderAddr,
 		Kill:        c.cfg.Kill,
 		Patience:    c.cfg.Patience,
 		Log:         c.log,
@@ -258,29 +257,4 @@ func (c *Coordinator) pollLedger(ctx context.Context) error {
 		}
 	}
 	return c.ledger.Err()
-}
-
-// leaderAddr returns the URL of the leader's NATS server, or "" if it is not known.
-func (c *Coordinator) leaderAddr() string {
-	id := c.ledger.Leader()
-	// Callers use the result to redirect a request that this coordinator cannot serve. While it is taking over or
-	// stepping down, raft still names it as the leader, and the redirect would lead straight back here.
-	if id == "" || id == c.cfg.ID || id == c.raftID {
-		return ""
-	}
-
-	if p := c.peer(id); p.NATS != "" {
-		return "nats://" + p.NATS
-	}
-	for _, v := range c.ledger.Voters() {
-		if v.ID != id {
-			continue
-		}
-
-		// The NATS server listens on the port before Raft's.
-		if addr, err := wire.OffsetPort(v.Addr, -1); err == nil {
-			return "nats://" + addr
-		}
-	}
-	return ""
 }

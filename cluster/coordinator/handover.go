@@ -46,7 +46,7 @@ func successor(current report, others []report) (best *report, why string) {
 //   - Some machines are cut off from the leader, and more machines reach r.
 //   - The leader has a fault, r has none, and at least as many machines reach r.
 func (r report) servesBetter(current report) string {
-	// Machines send heartbeats to a follower only if they cannot reach the leader. So a machine that only r hears
+	// Machines send heartbeats to a follower if the leader is late or silent. So a machine that only r hears
 	// from is cut off from the leader.
 	cutOff := slices.DeleteFunc(slices.Clone(r.Heard), func(m string) bool { return slices.Contains(current.Heard, m) })
 
@@ -112,7 +112,7 @@ func (t *tenure) update(now time.Time, unfit bool, patience time.Duration) (must
 // lock that the coordinator's other work holds, because that work may be hanging.
 func (c *Coordinator) supervise(ctx context.Context) {
 	var t tenure
-	tick := time.NewTicker(c.cfg.Patience / 10)
+	tick := time.NewTicker(c.reportInterval() / 2)
 	defer tick.Stop()
 
 	for {
@@ -132,7 +132,7 @@ func (c *Coordinator) supervise(ctx context.Context) {
 
 		next, why := successor(c.ownReport(now), c.otherReports(now))
 		isUnfit := next != nil && c.ledger.Elected()
-		mustResign := t.update(now, isUnfit, c.cfg.Patience*2/5) // the time of two reports
+		mustResign := t.update(now, isUnfit, 2*c.reportInterval())
 		if !mustResign {
 			continue
 		}

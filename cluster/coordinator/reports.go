@@ -20,6 +20,8 @@ import (
 // verbReport is the request by which coordinators exchange reports. Its payload and its answer are both a report.
 const verbReport = "report"
 
+func (c *Coordinator) reportInterval() time.Duration { return c.cfg.Patience / 5 }
+
 // exchangeReport stores the report that another coordinator has sent, and replies with this coordinator's own.
 func (c *Coordinator) exchangeReport(payload []byte) ([]byte, error) {
 	if err := c.receiveReport(payload); err != nil {
@@ -69,7 +71,7 @@ func (c *Coordinator) exchangeReports(ctx context.Context, url string) {
 	}
 	defer other.Close()
 
-	tick := time.NewTicker(c.cfg.Patience / 5)
+	tick := time.NewTicker(c.reportInterval())
 	defer tick.Stop()
 
 	for ctx.Err() == nil {

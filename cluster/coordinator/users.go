@@ -107,16 +107,15 @@ func (c *Coordinator) warnings() []string {
 	return all
 }
 
-// asLeader calls change if this coordinator is the leader. Otherwise it returns a *wire.NotLeaderError, with the
-// leader's address if that is known.
+// asLeader calls change if this coordinator is the leader. Otherwise it returns wire.ErrNotLeader.
 func (c *Coordinator) asLeader(change func() error) error {
 	if c.ledger.Term() == 0 {
-		return &wire.NotLeaderError{Addr: c.leaderAddr()}
+		return wire.ErrNotLeader
 	}
 
 	err := change()
 	if errors.Is(err, ledger.ErrNotLeader) {
-		return &wire.NotLeaderError{} // The new leader is not known yet.
+		return wire.ErrNotLeader
 	}
 	return err
 }
@@ -144,7 +143,7 @@ func (c *Coordinator) cluster([]byte) ([]byte, error) {
 	}
 
 	if c.ledger.Term() == 0 {
-		return nil, &wire.NotLeaderError{Addr: c.leaderAddr()}
+		return nil, wire.ErrNotLeader
 	}
 	return json.Marshal(out)
 }

@@ -64,7 +64,7 @@ func failWithoutMachines(v *view) decision {
 		// A machine that has just left still counts. The signal that ended it may be about to stop the job as well,
 		// and the job should then end as stopped, not as failed.
 		isThere := m.isPresent(v.now) || v.now.Sub(m.lastSeen) < returnTimeout
-		if isThere && !v.hasGivenUp(m) {
+		if isThere && !v.exceedsStartLimit(m) {
 			nodes += m.nodeCount()
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
+	"carillon/internal/timeouts"
 	"carillon/job"
 )
 
@@ -16,8 +17,8 @@ import (
 // stuck, for example because a holder has died, the leader divides the missing chunks among the remaining holders.
 // These timeouts say how long it waits before it does so.
 const (
-	// holderTimeout applies when no node reports an upload in progress.
-	holderTimeout = 2 * time.Second
+	// holderTimeout applies when no node reports an upload in progress. If a report is only late, some chunks are uploaded twice.
+	holderTimeout = timeouts.Keepalive
 	// storingTimeout applies when nodes are uploading, but no chunk is finished. The store may not be answering them.
 	storingTimeout = time.Minute
 )

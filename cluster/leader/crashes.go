@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"carillon/cluster/ledger"
 	"carillon/cluster/schedule"
@@ -14,12 +15,18 @@ import (
 	"carillon/job"
 )
 
-// This file fails a job that keeps crashing (cluster/PROTOCOL.md#a-job-has-a-budget-of-crashes). A crash is any end of a node that
+// This file fails a job that keeps crashing (cluster/PROTOCOL.md#a-job-has-a-crash-budget). A crash is any end of a node that
 // the job may have caused. The ledger has a strike for each, so the count outlasts an election.
 
 // crashBudget is the number of repeated crashes without progress at which a job fails, like the backoffLimit of a Kubernetes Job.
 // The first crash on each machine is free, because one event may end all nodes at once.
 const crashBudget = 3
+
+// repairWait is how long a crashing job waits for a machine that may run it: the replacement of a preempted one, or one that has
+// no access to the store or the network.
+const repairWait = time.Hour
+
+func (v *view) awaitsRepairs() bool { return v.memory.crashing.duration(v.now) < repairWait }
 
 // failOnCrashes fails a job that has spent its budget, and withdraws the strikes that it has caused.
 func failOnCrashes(v *view) decision {
@@ -34,11 +41,12 @@ func failOnCrashes(v *view) decision {
 
 	repeats, quarantined := v.repeatedCrashes(crashes)
 	canMove, isTrying := v.otherMachines(repeats)
+	mayBeReplaced := v.awaitsRepairs() && v.hasLostHealthyMachine(repeats)
 
 	// A machine that may itself be at fault counts only once.
 	spent := 0
 	for machine, count := range repeats {
-		if canMove || quarantined[machine] || v.hasTrainedOnlyElsewhere(machine) {
+		if canMove || mayBeReplaced || quarantined[machine] {
 			count = 1
 		}
 		spent += count
@@ -139,7 +147,8 @@ func (v *view) otherMachines(repeats map[string]int) (canRun, isTrying bool) {
 	for _, m := range v.fittingMachines() {
 		_, err := v.failedStartsOf(m)
 		code := errcode.Of(err)
-		isBroken := err != nil && (m.isOpening() || (causeOf(code) == causeInfrastructure && !isOutage(code)))
+		mayRecover := isOutage(code) && v.awaitsRepairs()
+		isBroken := err != nil && (m.isOpening() || (causeOf(code) == causeInfrastructure && !mayRecover))
 		isInPool := pool == "" || m.isOpening() || schedule.Pool(m.heartbeat.Offer.Kind) == pool
 
 		if repeats[m.name] == 0 && m.isPresent(v.now) && isInPool && !isBroken {
@@ -151,10 +160,18 @@ func (v *view) otherMachines(repeats map[string]int) (canRun, isTrying bool) {
 	return nodes >= v.needs().MinNodes, isTrying
 }
 
-// hasTrainedOnlyElsewhere reports whether other machines have shown that the job can train, and this one never got that far.
-func (v *view) hasTrainedOnlyElsewhere(machine string) bool {
-	isOnMachine := func(id job.NodeID) bool { return wire.MachineOf(id.Name()) == machine }
-	return v.hasTrained() && !hasMemberOn(v.job, machine) && !slices.ContainsFunc(v.job.Former, isOnMachine)
+// hasLostHealthyMachine reports whether the job has trained on a machine without repeated crashes that has since gone.
+func (v *view) hasLostHealthyMachine(repeats map[string]int) bool {
+	trained := slices.Clone(v.job.Former)
+	for _, m := range v.job.Roster.Members {
+		trained = append(trained, m.ID)
+	}
+
+	return v.hasTrained() && slices.ContainsFunc(trained, func(id job.NodeID) bool {
+		name := wire.MachineOf(id.Name())
+		m := v.machines.named(name)
+		return repeats[name] == 0 && (m == nil || !m.isPresent(v.now))
+	})
 }
 
 // hasTrained reports whether this submission has had a roster.

@@ -54,6 +54,7 @@ type leaderMemory struct {
 	followers []job.NodeID // nodes that are applying the members' steps in order to join them
 	stopping  lasting      // how long the job has been stopping
 	unwritten lasting      // how long steps have been waiting for metrics.jsonl while none was written
+	crashing  lasting      // how long the job has been without progress since a crash
 	machines  machineHistory
 
 	// struck holds the IDs of recently recorded strikes. If a user clears a strike from the ledger while the failed

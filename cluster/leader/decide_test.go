@@ -133,7 +133,10 @@ func failsWith(code errcode.Code, names ...string) change {
 func hasTrained(v *view) {
 	complete(4)(v)
 	v.job.History = make([]ledger.RosterChange, 1)
+	v.job.Former = []job.NodeID{job.NewNodeID("preempted")}
 }
+
+func crashesForAnHour(v *view) { v.memory.crashing.since = v.now.Add(-repairWait) }
 
 func evalDue(v *view) {
 	v.memory.evalDue = true
@@ -365,7 +368,7 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 			"a job that has trained waits for other machines", []change{inCluster, notStarted, hasTrained, machine("a", 4)}, "",
 			"0 of 2 nodes are ready",
 		},
-		{"but not forever", []change{inCluster, notStarted, hasTrained, failsWith(errcode.Crashed, "a", "b", "c")}, "fail", "no driver"},
+		{"but not forever", []change{inCluster, notStarted, hasTrained, crashesForAnHour, machine("a", 4)}, "fail", "no driver"},
 		{
 			"a stop comes before failed starts",
 			[]change{inCluster, notStarted, hasTrained, stopped("enough"), machine("a", 4)}, "stopped 4", "stopped (enough)",

@@ -109,7 +109,7 @@ func (v *view) updatedProblem(m *machineState) (_ problem, hasProblem bool) {
 func (v *view) problemOf(m *machineState) (_ schedule.Problem, isReady bool) {
 	// Require repeated failures, so that the job does not lose a machine after a single crash.
 	failsAgain := v.isFailing(m) && m.heartbeat.Failures >= maxFailures
-	neverStarts := v.machineError(m) != "" && m.heartbeat.FailedStarts > crashBudget
+	neverStarts := v.machineError(m) != "" && keepsFailing(m.heartbeat.FailedStarts)
 	if failsAgain || neverStarts {
 		return schedule.Failing, false
 	}

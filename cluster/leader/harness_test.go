@@ -49,16 +49,15 @@ func (a *alone) Refuse(what string, _ job.NodeID) {
 
 func newLeader(a *alone, dir string) *Leader {
 	return New(Config{
-		ID:         "c1",
-		Ledger:     a,
-		Hub:        a,
-		Store:      &objstore.Mem{},
-		Permanent:  true,
-		OutputDir:  dir,
-		LeaderAddr: func() string { return "" },
-		Kill:       func() {},
-		Patience:   time.Second,
-		Log:        slog.New(slog.DiscardHandler),
+		ID:        "c1",
+		Ledger:    a,
+		Hub:       a,
+		Store:     &objstore.Mem{},
+		Permanent: true,
+		OutputDir: dir,
+		Kill:      func() {},
+		Patience:  time.Second,
+		Log:       slog.New(slog.DiscardHandler),
 	})
 }
 

@@ -44,7 +44,7 @@ func (w storeWorker) syncHead(ctx context.Context, j *ledger.Job) error {
 		return err
 	}
 
-	if isRebuilt := head.Ledger == "" && head.Manifest != ""; isRebuilt {
+	if head.IsRebuilt() {
 		return w.claimHead(ctx, j)
 	}
 	if w.hasMoved(j, head) {

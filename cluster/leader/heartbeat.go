@@ -57,7 +57,6 @@ func (l *Leader) Heartbeat(hb wire.NodeHeartbeat) (reply wire.NodeReply) {
 	reply.Leader = l.isElected() && !mayHaveMissedJob
 	if !reply.Leader {
 		// Give no instructions, because this coordinator's ledger may be out of date.
-		reply.LeaderAddr = l.cfg.LeaderAddr()
 		return reply
 	}
 
@@ -280,30 +279,30 @@ func (v *view) rosterHeartbeats(nodes []*nodeState) []roster.Heartbeat {
 func (v *view) rosterHeartbeat(n *nodeState) roster.Heartbeat {
 	hb := &n.heartbeat
 	b := roster.Heartbeat{
-		ID:           hb.ID,
-		Name:         hb.Name,
-		Addr:         hb.Addr,
-		Roster:       hb.Roster,
-		Step:         v.stepOf(hb),
-		Failed:       hb.Failed,
-		Ready:        hb.Ready,
-		Leaving:      hb.Leaving,
-		Finished:     hb.Finished,
-		Devices:      int(hb.DeviceCount),
-		JoinAfter:    hb.JoinAfter,
-		Suspects:     hb.Suspects,
-		Fingerprint:  hb.Fingerprint,
-		Following:    hb.Following,
-		Unreachable:  hb.Unreachable,
-		UnreachedBy:  hb.UnreachedBy,
-		NeedsPause:   hb.NeedsPause,
-		LastSeen:     n.lastSeen,
-		ReadySince:   n.readySince,
-		FailedSince:  n.failedSince,
-		Disconnected: n.disconnected,
-		Broken:       hb.Error != "",
-		Stalled:      hb.Stalled,
-		CannotStore:  hb.AwaitsSave && hb.StoreError != "",
+		ID:              hb.ID,
+		Name:            hb.Name,
+		Addr:            hb.Addr,
+		Roster:          hb.Roster,
+		Step:            v.stepOf(hb),
+		Failed:          hb.Failed,
+		Ready:           hb.Ready,
+		Leaving:         hb.Leaving,
+		Finished:        hb.Finished,
+		Devices:         int(hb.DeviceCount),
+		JoinAfter:       hb.JoinAfter,
+		Suspects:        hb.Suspects,
+		Fingerprint:     hb.Fingerprint,
+		Following:       hb.Following,
+		Unreachable:     hb.Unreachable,
+		UnreachableFrom: hb.UnreachableFrom,
+		NeedsPause:      hb.NeedsPause,
+		LastSeen:        n.lastSeen,
+		ReadySince:      n.readySince,
+		FailedSince:     n.failedSince,
+		Disconnected:    n.disconnected,
+		Broken:          hb.Error != "",
+		Stalled:         hb.Stalled,
+		CannotStore:     hb.AwaitsSave && hb.StoreError != "",
 	}
 
 	// Balance the lanes by speed only in a cluster. The nodes of a local run share one host, where it would not help.

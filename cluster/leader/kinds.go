@@ -96,7 +96,7 @@ func (v *view) workingMachines() machineTable {
 		// In a permanent cluster, a machine with a repairable fault, such as a full disk, still counts. Otherwise a
 		// temporary fault could move the job to a different pool, where it would produce different weights.
 		awaitsRepair := v.permanent && causeOf(errcode.Of(err)) != causeJob
-		neverStarts := failures > crashBudget && !awaitsRepair
+		neverStarts := keepsFailing(failures) && !awaitsRepair
 		cannotOpenDevices := failures > 0 && m.isOpening()
 		return !neverStarts && !cannotOpenDevices && m.isPresent(v.now)
 	})

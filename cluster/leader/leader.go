@@ -49,10 +49,9 @@ type Config struct {
 	OutputDir   string // directory of the jobs' metrics files
 	MetricsFile string // the name of the metrics file, if there is only one job; "": each job has its own
 
-	LeaderAddr func() string // returns the NATS URL of the elected coordinator, or ""
-	Kill       func()        // how a drill kills this coordinator
-	Patience   time.Duration // how long the ledger and the disk may take to answer
-	Log        *slog.Logger
+	Kill     func()        // how a drill kills this coordinator
+	Patience time.Duration // how long the ledger and the disk may take to answer
+	Log      *slog.Logger
 }
 
 const (
@@ -369,6 +368,7 @@ func (l *Leader) decideNext(s *jobState, j *ledger.Job) decision {
 		s.memory.unwritten.update(v.now, s.records.isBehind(v))
 		s.memory.rollback.update(v.now, v.corruptingNode() != nil)
 		s.memory.stopping.update(v.now, j.Stop != nil)
+		s.memory.crashing.update(v.now, len(v.crashesSinceProgress()) > 0)
 		v.memory = s.memory
 	})
 

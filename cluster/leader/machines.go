@@ -33,7 +33,6 @@ func (l *Leader) MachineHeartbeat(hb wire.MachineHeartbeat) wire.MachineReply {
 		reply.Leader = reportedJob != nil && reportedJob == l.term.scheduler.jobOf(&state, &hb)
 	}
 	if !reply.Leader {
-		reply.LeaderAddr = l.cfg.LeaderAddr()
 		return reply
 	}
 

@@ -53,7 +53,7 @@ func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.NodeHeartbeat) 
 	}
 
 	hb.Unreachable = membersIn(j, hb.Unreachable)
-	hb.UnreachedBy = membersIn(j, hb.UnreachedBy)
+	hb.UnreachableFrom = membersIn(j, hb.UnreachableFrom)
 	hb.Suspects = membersIn(j, hb.Suspects)
 	hb.Kind = wire.Shorten(hb.Kind, maxNameSize)
 	hb.XLAFlags = wire.Shorten(hb.XLAFlags, 8*maxNameSize)
@@ -141,7 +141,7 @@ func (t *nodeTable) change(j *ledger.Job, id job.NodeID, change func(*nodeState)
 
 // reconnectTimeout is how long a new leader waits for a member that had lost its connection to
 // this coordinator before the election. A live member has sent it heartbeats during the election, which have cleared that mark.
-const reconnectTimeout = 300 * time.Millisecond
+const reconnectTimeout = 3 * timeouts.MinHeartbeatInterval
 
 // expectMembers counts every member of the roster as seen now, so that it has time to send a new
 // leader its first heartbeat.

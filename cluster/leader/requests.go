@@ -24,14 +24,14 @@ import (
 )
 
 // This file answers the users' requests about jobs. All requests are idempotent. If this coordinator
-// is not elected, the error is a *wire.NotLeaderError.
+// is not elected, the error is wire.ErrNotLeader.
 
 // asLeader calls answer with l.mu held, if this coordinator is elected.
 func (l *Leader) asLeader(answer func(now time.Time) error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.isElected() {
-		return &wire.NotLeaderError{Addr: l.cfg.LeaderAddr()}
+		return wire.ErrNotLeader
 	}
 	return answer(time.Now())
 }
@@ -45,7 +45,7 @@ const proposeTimeout = timeouts.Network - timeouts.Keepalive
 // Propose adds an entry to the ledger for a user or a machine.
 func (l *Leader) Propose(e ledger.Entry) error {
 	if l.cfg.Ledger.Term() == 0 {
-		return &wire.NotLeaderError{Addr: l.cfg.LeaderAddr()}
+		return wire.ErrNotLeader
 	}
 
 	ctx, cancel := context.WithTimeout(context.Background(), proposeTimeout)
@@ -55,7 +55,7 @@ func (l *Leader) Propose(e ledger.Entry) error {
 	e.Ledger = rand.Text()
 	err := l.cfg.Ledger.Propose(ctx, l.stamped(e))
 	if errors.Is(err, ledger.ErrNotLeader) {
-		return &wire.NotLeaderError{} // The new leader is not known yet.
+		return wire.ErrNotLeader
 	}
 	return err
 }

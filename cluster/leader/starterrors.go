@@ -13,7 +13,7 @@ import (
 const driverWait = time.Minute
 
 // failOnStartErrors fails a job that cannot begin, whoever is at fault. In a local run, one node that fails or is refused is enough.
-// In a temporary cluster, all machines must have given up. A permanent cluster waits for a repair, unless failOnCrashes ends the job.
+// In a temporary cluster, all machines must keep failing. A permanent cluster waits for a repair, unless failOnCrashes ends the job.
 func failOnStartErrors(v *view) decision {
 	if !v.canGetNodes {
 		return v.fail(v.firstStartError())
@@ -24,7 +24,7 @@ func failOnStartErrors(v *view) decision {
 
 	var first error
 	for _, m := range v.eligibleMachines() {
-		if !v.hasGivenUp(m) {
+		if !v.exceedsStartLimit(m) {
 			return decision{}
 		}
 
@@ -34,12 +34,15 @@ func failOnStartErrors(v *view) decision {
 	return v.fail(first)
 }
 
-// hasGivenUp reports whether a temporary cluster should no longer count on a machine. A job that has trained waits out an outage.
-func (v *view) hasGivenUp(m *machineState) bool {
+// keepsFailing reports whether this many failed starts would spend the crash budget on a single machine.
+func keepsFailing(starts int) bool { return starts > crashBudget }
+
+// exceedsStartLimit reports whether a temporary cluster should no longer count on a machine. A job that has trained waits out an outage.
+func (v *view) exceedsStartLimit(m *machineState) bool {
 	failed, err := v.failedStartsOf(m)
 	awaitsDriver := m.isOpening() && v.now.Sub(v.memory.jobSince) < driverWait
 	awaitsOutage := v.hasTrained() && isOutage(errcode.Of(err))
-	return failed > crashBudget && !awaitsDriver && !awaitsOutage
+	return keepsFailing(failed) && !awaitsDriver && !awaitsOutage
 }
 
 // firstStartError returns why a node cannot train a job that has no roster yet, or nil.

@@ -3,7 +3,6 @@ package leader
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
@@ -98,7 +97,7 @@ func endWhenStopped(v *view) decision {
 
 // lastTestTimeout is how long a stopped job waits for its nodes to test their devices, once its checkpoint is saved.
 // It includes time for a node to finish the computation that was under way.
-const lastTestTimeout = 5 * time.Second
+const lastTestTimeout = timeouts.Suspect
 
 // afterLastTests delays the end or the suspension of a stopped job until its nodes have checked their devices with a
 // test batch. The job's last checkpoint was committed without waiting for that check. If a device fails it, the

@@ -3,9 +3,9 @@ package ledger
 import (
 	"context"
 
-	"carillon/internal/timeouts"
-
 	"github.com/hashicorp/raft"
+
+	"carillon/internal/timeouts"
 )
 
 const (

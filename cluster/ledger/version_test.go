@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/internal/testtool"
-
 	"github.com/hashicorp/raft"
+
+	"carillon/internal/testtool"
 )
 
 // fromAnotherVersion are entries that another version of the program may write.

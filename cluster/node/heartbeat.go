@@ -250,7 +250,7 @@ func addTrainerStatus(b *wire.NodeHeartbeat, s train.Status) {
 
 	b.Following = s.Following.Roster
 	b.Unreachable = s.Following.Unreachable
-	b.UnreachedBy = s.Following.UnreachedBy
+	b.UnreachableFrom = s.Following.UnreachableFrom
 	b.NeedsPause = s.Following.NeedsPause
 	if s.Following.TooSlow {
 		b.State = "too slow to join"
@@ -303,7 +303,7 @@ func (n *node) applyReply(hb wire.NodeHeartbeat, reply wire.NodeReply) {
 	}
 
 	n.checkRoster(reply.Foreign)
-	if len(hb.UnreachedBy) > 0 && n.canSwitchHubs() && !hb.Leaving {
+	if len(hb.UnreachableFrom) > 0 && n.canSwitchHubs() && !hb.Leaving {
 		n.exitForRestart(errUnreachable)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/cluster/wire"
+	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/objstore"
 	"carillon/train"
@@ -218,7 +219,7 @@ func (s *saver) Release(signOfLife func()) {
 
 // offerTime is how long keepOnOffer waits after this node's last upload. It must exceed the two seconds that the
 // leader needs to notice that another node's chunks are missing.
-const offerTime = 5 * time.Second
+const offerTime = timeouts.Suspect
 
 // keepOnOffer blocks until offerTime after the last upload if c is an urgent checkpoint, that is, one taken because
 // machines are about to shut down. Those machines may not finish their uploads, and the leader then asks this node

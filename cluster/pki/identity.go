@@ -206,8 +206,12 @@ func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, at time.Time) 
 		return Name{}, errors.New("the peer sent none")
 	}
 
-	if owner, err := NameOf(chain[0]); err == nil && at.After(chain[0].NotAfter) {
-		return Name{}, &ExpiredError{Owner: owner, Expires: chain[0].NotAfter}
+	if expires := chain[0].NotAfter; at.After(expires) {
+		owner, err := verifyChain(chain, roots, expires)
+		if err != nil {
+			return Name{}, err
+		}
+		return Name{}, &ExpiredError{Owner: owner, Expires: expires}
 	}
 
 	intermediates := x509.NewCertPool()

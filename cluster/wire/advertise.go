@@ -27,9 +27,9 @@ type coordinatorRoute struct {
 	isLocal bool       // whether the coordinator runs on this machine
 }
 
-// findOwnHost returns the host at which nodes and coordinators reach this machine. coordinators holds their URLs. It sends nothing but
+// detectAdvertiseHost returns the host at which nodes and coordinators reach this machine. coordinators holds their URLs. It sends nothing but
 // DNS queries, and one coordinator whose name resolves is enough.
-func findOwnHost(coordinators []string) (string, error) {
+func detectAdvertiseHost(coordinators []string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeouts.Network)
 	defer cancel()
 
@@ -37,19 +37,23 @@ func findOwnHost(coordinators []string) (string, error) {
 	errs := make([]error, len(coordinators))
 	var lookups sync.WaitGroup
 	for i, url := range coordinators {
-		lookups.Go(func() { routes[i], errs[i] = routeTo(ctx, url) })
+		lookups.Go(func() {
+			if routes[i], errs[i] = routeTo(ctx, url); errs[i] == nil {
+				time.AfterFunc(timeouts.Keepalive, cancel) // The other names may never resolve.
+			}
+		})
 	}
 	lookups.Wait()
 
-	host := chooseOwnHost(routes)
+	host := chooseAdvertiseHost(routes)
 	if host == "" {
 		return "", fmt.Errorf("%w: %v", ErrOwnAddress, joinErrors(errs))
 	}
 	return host, nil
 }
 
-// chooseOwnHost returns the best host that the routes suggest, or "". The route to an unknown coordinator is the zero value.
-func chooseOwnHost(routes []coordinatorRoute) string {
+// chooseAdvertiseHost returns the best host that the routes suggest, or "". The route to an unknown coordinator is the zero value.
+func chooseAdvertiseHost(routes []coordinatorRoute) string {
 	// Everybody reaches a coordinator's machine by that coordinator's name. On the machine itself, the name may resolve to an address
 	// that is useless to others: Debian and Ubuntu map it to 127.0.1.1.
 	for _, r := range routes {
@@ -131,7 +135,7 @@ func newAdvertiser(srv *server.Server, host string, coordinators []string) (_ *a
 		a.host = listen.IP.String()
 	default:
 		a.coordinators = coordinators
-		a.host, err = findOwnHost(coordinators)
+		a.host, err = detectAdvertiseHost(coordinators)
 	}
 	return a, err
 }
@@ -154,7 +158,7 @@ func (a *advertiser) replaceIfLost(ip string) {
 		return
 	}
 
-	host, err := findOwnHost(a.coordinators)
+	host, err := detectAdvertiseHost(a.coordinators)
 	if err != nil {
 		return // The network is down. The next check tries again.
 	}

@@ -8,7 +8,7 @@ import (
 	"carillon/internal/testtool"
 )
 
-func TestChooseOwnHost(t *testing.T) {
+func TestChooseAdvertiseHost(t *testing.T) {
 	unknown := coordinatorRoute{}
 	remote := coordinatorRoute{host: "c1", source: netip.MustParseAddr("192.0.2.7")}
 	own := coordinatorRoute{host: "c2", isLocal: true}
@@ -20,7 +20,7 @@ func TestChooseOwnHost(t *testing.T) {
 		"localhost": {unknown, loopback},
 		"":          {unknown},
 	} {
-		if got := chooseOwnHost(routes); got != want {
+		if got := chooseAdvertiseHost(routes); got != want {
 			t.Errorf("%+v: got %q, want %q", routes, got, want)
 		}
 	}
@@ -28,7 +28,7 @@ func TestChooseOwnHost(t *testing.T) {
 
 func TestALostAddressIsReplaced(t *testing.T) {
 	const invalid = "nats://no..name:7400"
-	if _, err := findOwnHost([]string{invalid}); !errors.Is(err, ErrOwnAddress) {
+	if _, err := detectAdvertiseHost([]string{invalid}); !errors.Is(err, ErrOwnAddress) {
 		t.Errorf("got %v, want %v", err, ErrOwnAddress)
 	}
 

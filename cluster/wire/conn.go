@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"carillon/internal/timeouts"
-
 	"github.com/nats-io/nats.go"
+
+	"carillon/internal/timeouts"
 )
 
 // rawConn is a TCP connection that can be aborted during a write. nats.go holds its own

@@ -125,11 +125,11 @@ func (c *Control) SendMachineHeartbeat(ctx context.Context, hb MachineHeartbeat)
 
 // heartbeatReply is a NodeReply or a MachineReply.
 type heartbeatReply interface {
-	header() (isLeader bool, leaderAddr, refused string)
+	header() (isLeader bool, refused string)
 }
 
-func (r NodeReply) header() (bool, string, string)    { return r.Leader, r.LeaderAddr, r.Refused }
-func (r MachineReply) header() (bool, string, string) { return r.Leader, r.LeaderAddr, r.Refused }
+func (r NodeReply) header() (bool, string)    { return r.Leader, r.Refused }
+func (r MachineReply) header() (bool, string) { return r.Leader, r.Refused }
 
 // sendHeartbeat returns the leader's reply. It returns a follower's refusal only if a majority of the coordinators
 // refuses, so that a single coordinator of a different version cannot make a node exit.
@@ -153,11 +153,11 @@ func sendHeartbeat[Reply heartbeatReply](ctx context.Context, c *Control, subjec
 			return reply, fmt.Errorf("parse the reply: %w", err)
 		}
 
-		isLeader, addr, refused := reply.header()
+		isLeader, refused := reply.header()
 		if isLeader || (refused != "" && addRefusal(from)) {
 			return reply, nil
 		}
-		return reply, &NotLeaderError{Addr: addr}
+		return reply, ErrNotLeader
 	})
 	if err != nil {
 		return none, fmt.Errorf("heartbeat: %w", err)

@@ -40,11 +40,11 @@ func newTestHubs(t *testing.T, n int) *testHubs {
 		h := serve(t)
 		c.hubs = append(c.hubs, h)
 		h.HandleHeartbeat(func(b NodeHeartbeat) NodeReply {
-			return NodeReply{Leader: c.leads(i), LeaderAddr: c.leaderAddr(), Recorded: b.Step, SavedStep: uint64(i)}
+			return NodeReply{Leader: c.leads(i), Recorded: b.Step, SavedStep: uint64(i)}
 		})
 		h.Handle("submit", func(p []byte) ([]byte, error) {
 			if !c.leads(i) {
-				return nil, &NotLeaderError{Addr: c.leaderAddr()}
+				return nil, ErrNotLeader
 			}
 			if len(p) == 0 {
 				return nil, errors.New("an empty job")
@@ -56,13 +56,6 @@ func newTestHubs(t *testing.T, n int) *testHubs {
 }
 
 func (c *testHubs) leads(i int) bool { return int(c.leader.Load()) == i }
-
-func (c *testHubs) leaderAddr() string {
-	if i := c.leader.Load(); i >= 0 {
-		return c.hubs[i].Addr()
-	}
-	return ""
-}
 
 func (c *testHubs) addrs() (a []string) {
 	for _, h := range c.hubs {
@@ -313,7 +306,7 @@ func TestHeartbeatOfAnotherVersionIsRefused(t *testing.T) {
 
 func FuzzReply(f *testing.F) {
 	f.Add(encodeReply([]byte("x"), nil))
-	f.Add(encodeReply(nil, &NotLeaderError{"a"}))
+	f.Add(encodeReply(nil, ErrNotLeader))
 	f.Add(encodeReply(nil, errors.New("e")))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if got, err := decodeReply(b); err == nil && string(got) != string(b[1:]) {

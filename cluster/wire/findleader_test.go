@@ -38,7 +38,7 @@ func TestAskLeader(t *testing.T) {
 				got, err := AskLeader(t.Context(), &hint, 3, func(ctx context.Context, i int) (int, error) {
 					c := tt.coordinators[i]
 					if !wait.Sleep(ctx, c.delay, nil) || time.Since(began) < c.leadsFrom {
-						return i, &NotLeaderError{}
+						return i, ErrNotLeader
 					}
 					return i, nil
 				})

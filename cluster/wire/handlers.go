@@ -5,9 +5,9 @@ import (
 	"log/slog"
 	"sync"
 
-	"carillon/internal/timeouts"
-
 	"github.com/nats-io/nats.go"
+
+	"carillon/internal/timeouts"
 )
 
 // handlers are the functions that a process calls for the messages that it receives.

@@ -185,8 +185,8 @@ const (
 	Voters Callers = "voter" // coordinators only
 )
 
-// Handle registers fn for the users' requests that are named verb. fn handles one request at a time. It can return a
-// *NotLeaderError to redirect the client to the leader.
+// Handle registers fn for the users' requests that are named verb. fn handles one request at a time. It can return
+// ErrNotLeader, so that the client asks the other coordinators.
 func (h *Hub) Handle(verb string, fn func(payload []byte) ([]byte, error)) {
 	h.HandleFrom(Users, verb, fn)
 }
@@ -371,7 +371,10 @@ func (h *Hub) receiveDisconnect(m *nats.Msg) {
 
 	// A silent node may be alive. And after an outage, a node's new connection can arrive before the end of its old one.
 	wasSilent := event.Reason == server.StaleConnection.String()
-	if !wasSilent && !slices.Contains(h.Nodes(), id) {
+	isNewConnection := func(c *server.ConnInfo) bool {
+		return c.Cid > event.Client.ID && c.Name == string(id) && h.isNode(c.AuthorizedUser, id)
+	}
+	if !wasSilent && !slices.ContainsFunc(connections(h.srv), isNewConnection) {
 		fn(id)
 	}
 }

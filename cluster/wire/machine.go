@@ -44,9 +44,8 @@ func (hb MachineHeartbeat) textSize() int {
 
 // MachineReply is a coordinator's reply to a MachineHeartbeat.
 type MachineReply struct {
-	Leader     bool     `json:"leader"`
-	LeaderAddr string   `json:"leader_addr,omitempty"` // "" if it is not known
-	Revoked    []string `json:"revoked,omitempty"`     // revoked certificates, as role/name
+	Leader  bool     `json:"leader"`
+	Revoked []string `json:"revoked,omitempty"` // revoked certificates, as role/name
 
 	// Interval is the shortest time until the next heartbeat, which grows with the cluster.
 	Interval time.Duration `json:"interval,omitempty"`

@@ -67,11 +67,11 @@ type NodeHeartbeat struct {
 	Holding   uint64 `json:"holding,omitempty"`    // the step after which rank 0 is waiting for a joining node
 	JoinAfter uint64 `json:"join_after,omitempty"` // the step after which this node joins
 
-	Suspects    []job.NodeID     `json:"suspects,omitempty"`     // the nodes that the sender blames for Failed
-	Following   job.RosterNumber `json:"following,omitzero"`     // the roster that a joining node has (nearly) caught up with
-	Unreachable []job.NodeID     `json:"unreachable,omitempty"`  // the members that a joining node cannot reach
-	UnreachedBy []job.NodeID     `json:"unreached_by,omitempty"` // the members that cannot reach a joining node
-	NeedsPause  time.Duration    `json:"needs_pause,omitempty"`  // how long the members must pause so that this node can catch up
+	Suspects        []job.NodeID     `json:"suspects,omitempty"`         // the nodes that the sender blames for Failed
+	Following       job.RosterNumber `json:"following,omitzero"`         // the roster that a joining node has (nearly) caught up with
+	Unreachable     []job.NodeID     `json:"unreachable,omitempty"`      // the members that a joining node cannot reach
+	UnreachableFrom []job.NodeID     `json:"unreachable_from,omitempty"` // the members that cannot reach a joining node
+	NeedsPause      time.Duration    `json:"needs_pause,omitempty"`      // how long the members must pause so that this node can catch up
 
 	Fingerprint string `json:"fingerprint,omitempty"` // the compute backend's fingerprint, in hex
 	XLAFlags    string `json:"xla_flags,omitempty"`   // the user's XLA flags, which are part of the fingerprint
@@ -135,22 +135,21 @@ func (hb NodeHeartbeat) textSize() int {
 	return n
 }
 
-// NodeReply is a coordinator's reply to a heartbeat. A follower's reply has no instructions: it only names the leader,
-// and lists the revoked certificates.
+// NodeReply is a coordinator's reply to a heartbeat. A follower's reply has no instructions: it only
+// lists the revoked certificates.
 type NodeReply struct {
-	Version    int            `json:"version"`
-	Leader     bool           `json:"leader"`
-	LeaderAddr string         `json:"leader_addr,omitempty"` // "" if it is not known
-	Job        *JobInfo       `json:"job,omitempty"`
-	Roster     *roster.Roster `json:"roster,omitempty"`    // set if it is newer than the heartbeat's
-	Foreign    bool           `json:"foreign,omitempty"`   // the leader's ledger never issued the heartbeat's roster
-	Recorded   uint64         `json:"recorded"`            // metrics.jsonl is complete through this step
-	Released   bool           `json:"released,omitempty"`  // a leaving node may exit
-	Over       bool           `json:"over,omitempty"`      // the job has ended or was suspended: the node must exit now
-	Follow     bool           `json:"follow,omitempty"`    // the node must keep up with the members' steps, to join them
-	SavedStep  uint64         `json:"saved_step"`          // step of the newest checkpoint whose evaluation, if due, is recorded
-	LastStep   uint64         `json:"last_step,omitempty"` // the job is complete after this step; early stopping lowers it
-	WantStep   uint64         `json:"want_step,omitempty"` // the step of the checkpoint that WantChunks refers to
+	Version   int            `json:"version"`
+	Leader    bool           `json:"leader"`
+	Job       *JobInfo       `json:"job,omitempty"`
+	Roster    *roster.Roster `json:"roster,omitempty"`    // set if it is newer than the heartbeat's
+	Foreign   bool           `json:"foreign,omitempty"`   // the leader's ledger never issued the heartbeat's roster
+	Recorded  uint64         `json:"recorded"`            // metrics.jsonl is complete through this step
+	Released  bool           `json:"released,omitempty"`  // a leaving node may exit
+	Over      bool           `json:"over,omitempty"`      // the job has ended or was suspended: the node must exit now
+	Follow    bool           `json:"follow,omitempty"`    // the node must keep up with the members' steps, to join them
+	SavedStep uint64         `json:"saved_step"`          // step of the newest checkpoint whose evaluation, if due, is recorded
+	LastStep  uint64         `json:"last_step,omitempty"` // the job is complete after this step; early stopping lowers it
+	WantStep  uint64         `json:"want_step,omitempty"` // the step of the checkpoint that WantChunks refers to
 
 	// Interval is the time until the next heartbeat, which grows with the cluster.
 	Interval time.Duration `json:"interval,omitempty"`

@@ -12,7 +12,7 @@ import (
 const (
 	replyOK        = 0 // the handler's result
 	replyError     = 1 // the code of the handler's error, a colon, and its text
-	replyNotLeader = 2 // the leader's address, "" if it is not known
+	replyNotLeader = 2 // nothing
 )
 
 // RemoteError is an error that another process's handler returned. Err has that error's text and code.
@@ -30,19 +30,8 @@ func IsRemote(err error) bool {
 	return ok
 }
 
-// NotLeaderError is returned by a coordinator's handler if only the leader may answer.
-// Control.Request then asks the leader.
-type NotLeaderError struct {
-	Addr string // the leader's NATS address, or "" if it is not known
-}
-
-// Error names the leader, if it is known.
-func (e *NotLeaderError) Error() string {
-	if e.Addr == "" {
-		return "this coordinator is not the leader, and does not know the leader"
-	}
-	return "this coordinator is not the leader; the leader is " + e.Addr
-}
+// ErrNotLeader is returned by a coordinator's handler if only the leader may answer. Control then asks the others.
+var ErrNotLeader = errors.New("this coordinator is not the leader")
 
 // encodeReply encodes a handler's answer or error as a message.
 func encodeReply(answer []byte, err error) []byte {
@@ -57,8 +46,8 @@ func encodeReply(answer []byte, err error) []byte {
 }
 
 func encodeError(err error) []byte {
-	if notLeader, ok := errors.AsType[*NotLeaderError](err); ok {
-		return append([]byte{replyNotLeader}, notLeader.Addr...)
+	if errors.Is(err, ErrNotLeader) {
+		return []byte{replyNotLeader}
 	}
 	return fmt.Appendf([]byte{replyError}, "%s:%v", errcode.Of(err), err)
 }
@@ -77,7 +66,7 @@ func decodeReply(msg []byte) ([]byte, error) {
 		code, text, _ := strings.Cut(string(rest), ":")
 		return nil, &RemoteError{Err: errcode.New(errcode.Code(code), text)}
 	case replyNotLeader:
-		return nil, &NotLeaderError{Addr: string(rest)}
+		return nil, ErrNotLeader
 	default:
 		return nil, fmt.Errorf("the reply has kind %d, expected 0 to 2", kind)
 	}

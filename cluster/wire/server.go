@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"carillon/internal/timeouts"
-
 	"github.com/nats-io/nats-server/v2/server"
+
+	"carillon/internal/timeouts"
 )
 
 const (

@@ -8,7 +8,7 @@ package timeouts
 import "time"
 
 // Network is how long a healthy peer may take to accept a connection, to answer a request, or to send its next heartbeat. The job's
-// own gradients can fill a link's queue for a second in each direction, and TCP then needs several seconds to repeat a lost packet.
+// own gradients can fill a link's queue for a second in each direction, and TCP then needs several seconds to retransmit a lost packet.
 const Network = 10 * time.Second
 
 const (

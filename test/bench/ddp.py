@@ -1,4 +1,4 @@
-"""The other side of make bench SUITE=cluster (test/cluster/peer_test.go): PEFT with DistributedDataParallel, under torchrun.
+"""The other side of make bench SUITE=cluster (test/cluster/bench_test.go): PEFT with DistributedDataParallel, under torchrun.
 
     torchrun ... test/bench/ddp.py JOB DIR float32|fp16
 

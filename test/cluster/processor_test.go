@@ -52,7 +52,7 @@ func configureCgroup(t *testing.T, dir string, settings map[string]string) error
 		return err
 	}
 
-	if err := os.Mkdir(dir, 0o755); err != nil {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
 	t.Cleanup(func() { _ = os.Remove(dir) })

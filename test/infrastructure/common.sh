@@ -42,6 +42,8 @@ create_network() {
 
 	for i in 1 2 3; do
 		ip netns add host$i
+		ip -n host$i link add docker0 up type bridge
+		ip -n host$i address add 172.17.0.1/16 dev docker0
 		ip link add port$i type veth peer name eth0 netns host$i
 		ip link set port$i master switch up
 		ip -n host$i address add 10.9.0.$i/24 dev eth0

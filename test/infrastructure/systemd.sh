@@ -16,7 +16,7 @@ boot() {
 	set -eu
 	hostname "$1"
 	mkdir -p /run/"$1"/{upper,work,dev,run/work}
-	cp hosts "/run/$1/upper"
+	sed "s/.* $1\$/127.0.1.1 $1/" hosts >"/run/$1/upper/hosts" # as in Debian and Ubuntu
 	mount -t overlay -o "lowerdir=/etc,upperdir=/run/$1/upper,workdir=/run/$1/work" none /etc
 	cp -a /dev/{null,zero,full,random,urandom,tty} "/run/$1/dev"
 	mknod -m 666 "/run/$1/dev/ptmx" c 5 2
@@ -88,7 +88,10 @@ done
 on host1 setpriv --reuid carillon-node --regid carillon-node --clear-groups test ! -r /etc/carillon/coordinator/issuer.key ||
 	fail "a node can read the coordinator's keys"
 
+echo AWS_ACCESS_KEY_ID=rotated >rotated.env
+carillon cluster add team --hosts host2 --env-file rotated.env >>init.log 2>&1
 on host2 "$PWD/team/hosts/host2/install" >>install.log 2>&1
+on host2 grep -q rotated /etc/carillon/node.env || fail "the store's old credentials were kept"
 await has_both_nodes
 ok "a bundle can be installed again"
 

@@ -114,7 +114,7 @@ func sendToLeader[Reply any](ctx context.Context, c *control, send func(*coordin
 			return 0
 		})
 		if err == nil && !leads {
-			err = &wire.NotLeaderError{}
+			err = wire.ErrNotLeader
 		}
 		return reply, err
 	})

@@ -71,17 +71,16 @@ func (g *coordinators) start(i int) {
 	defer g.mu.Unlock()
 
 	c.Leader = leader.New(leader.Config{
-		ID:         name,
-		Ledger:     replica{c},
-		Hub:        replica{c},
-		Store:      g.w.bucket.open(c.Process, new(atomic.Bool)),
-		Permanent:  g.permanent,
-		StoreAddr:  "bucket",
-		OutputDir:  filepath.Join(g.dir, name),
-		LeaderAddr: func() string { return "" },
-		Kill:       c.kill,
-		Patience:   timeouts.Suspect,
-		Log:        g.w.log.With("coordinator", name),
+		ID:        name,
+		Ledger:    replica{c},
+		Hub:       replica{c},
+		Store:     g.w.bucket.open(c.Process, new(atomic.Bool)),
+		Permanent: g.permanent,
+		StoreAddr: "bucket",
+		OutputDir: filepath.Join(g.dir, name),
+		Kill:      c.kill,
+		Patience:  timeouts.Suspect,
+		Log:       g.w.log.With("coordinator", name),
 	})
 
 	if g.all[i] != nil {
@@ -224,8 +223,7 @@ func (g *coordinators) ask(request func(*leader.Leader) error) error {
 		if c := g.leading(); c != nil {
 			err := request(c.Leader)
 
-			var notLeader *wire.NotLeaderError
-			retry := errors.As(err, &notLeader) || errors.Is(err, context.DeadlineExceeded)
+			retry := errors.Is(err, wire.ErrNotLeader) || errors.Is(err, context.DeadlineExceeded)
 			if !retry {
 				return err
 			}

@@ -61,7 +61,7 @@ func TestOneBadMachineFailsNoJob(t *testing.T) {
 		good.notice(time.Minute)
 		w.after(2*time.Minute, func() { w.addMachine() })
 
-		w.killUntilEnd(time.Hour, func(n *nodeProcess) bool { return n.machine == bad })
+		w.killUntilEnd(time.Hour, func(n *nodeProcess) bool { return n.machine == bad && w.isMember(bad) })
 	})
 }
 

@@ -9,8 +9,8 @@ import (
 
 // This file handles nodes that others cannot reach at their addresses (cluster/PROTOCOL.md#a-node-must-be-reachable).
 
-// brokenConnections counts the connections between a joining node and the members that do not work.
-func (hb Heartbeat) brokenConnections() int { return len(hb.Unreachable) + len(hb.UnreachedBy) }
+// countBrokenLinks counts the connections between a joining node and the members that do not work.
+func (hb Heartbeat) countBrokenLinks() int { return len(hb.Unreachable) + len(hb.UnreachableFrom) }
 
 // moved returns a living member whose address is no longer the one in the roster.
 func (v *view) moved() (Heartbeat, bool) {
@@ -22,9 +22,9 @@ func (v *view) moved() (Heartbeat, bool) {
 	return Heartbeat{}, false
 }
 
-// lockedOut returns the nodes that can reach no member, provided that they have more devices than the members. This happens if a
+// partitioned returns the nodes that can reach no member, provided that they have more devices than the members. This happens if a
 // machine with a wrong address was ready first.
-func (v *view) lockedOut() []Heartbeat {
+func (v *view) partitioned() []Heartbeat {
 	nodes := slices.DeleteFunc(v.candidates(), func(hb Heartbeat) bool {
 		reaches := func(member Heartbeat) bool { return !slices.Contains(hb.Unreachable, member.ID) }
 		return slices.ContainsFunc(v.alive, reaches) || !v.fits(hb, v.alive)
@@ -46,9 +46,9 @@ func countDevices(nodes []Heartbeat) (devices int) {
 	return devices
 }
 
-// isSavedFor reports whether the members' steps were saved while these nodes waited, so that they can continue from the checkpoint.
-func (v *view) isSavedFor(nodes []Heartbeat) bool {
-	return v.policy.Saved >= v.step || v.policy.SavedAt.After(lastReady(nodes))
+// isSaved reports whether other nodes can continue from the newest checkpoint, and repeat only the steps during its upload.
+func (v *view) isSaved() bool {
+	return v.policy.Saved >= v.step || v.now.Sub(v.policy.SavedAt) < v.policy.SuspectTimeout
 }
 
 // NeedsCheckpoint reports whether Next waits for a checkpoint, in order to replace members that others cannot reach.
@@ -58,13 +58,13 @@ func NeedsCheckpoint(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy
 	}
 
 	v := newView(now, cur, heartbeats, p)
-	nodes := v.lockedOut()
-	return len(nodes) > 0 && !v.isSavedFor(nodes)
+	nodes := v.partitioned()
+	return len(nodes) > 0 && !v.isSaved()
 }
 
-func (v *view) replaceMembers(lockedOut []Heartbeat) (Roster, string) {
-	why := fmt.Sprintf("%s cannot reach %s", strings.Join(namesOf(lockedOut), ", "), strings.Join(namesOf(v.alive), ", "))
-	return v.forced(lockedOut, why)
+func (v *view) replaceMembers(partitioned []Heartbeat) (Roster, string) {
+	why := fmt.Sprintf("%s cannot reach %s", strings.Join(namesOf(partitioned), ", "), strings.Join(namesOf(v.alive), ", "))
+	return v.forced(partitioned, why)
 }
 
 // BrokenLink says that the node named From gets no answer from the node named To, whose address is Addr.
@@ -93,7 +93,7 @@ func BrokenLinks(now time.Time, cur Roster, hb Heartbeat) (links []BrokenLink) {
 		if next, ok := suspects[m.Name]; ok || slices.Contains(hb.Unreachable, m.ID) {
 			links = append(links, BrokenLink{From: hb.Name, To: m.Name, Addr: m.Addr, NextTry: next})
 		}
-		if next, ok := accusers[m.Name]; ok || slices.Contains(hb.UnreachedBy, m.ID) {
+		if next, ok := accusers[m.Name]; ok || slices.Contains(hb.UnreachableFrom, m.ID) {
 			links = append(links, BrokenLink{From: m.Name, To: hb.Name, Addr: hb.Addr, NextTry: next})
 		}
 	}

@@ -12,26 +12,26 @@ import (
 // Heartbeat is what Next knows about a node: its last report, and when the leader received
 // it.
 type Heartbeat struct {
-	ID          job.NodeID
-	Name        string
-	Addr        string
-	Devices     int              // number of GPUs or TPU chips; 0 counts as 1
-	Roster      job.RosterNumber // the node's current roster
-	Step        uint64           // steps done
-	Failed      bool             // an all-reduce failed on Roster or, if the node is not a member, on the preceding roster
-	Stalled     bool             // the all-reduce failed because the suspects made no progress
-	Ready       bool             // the node can train
-	Leaving     bool             // the node wants to leave
-	Finished    bool             // the node has run and evaluated the job's last step, and is saving it
-	CannotStore bool             // the job waits for a checkpoint that this node fails to store
-	Pace        Pace
-	JoinAfter   uint64           // in a drill (a scripted test), the node may join only after this step
-	Suspects    []job.NodeID     // nodes that may have caused the failure
-	Fingerprint string           // fingerprint of the compute backend, or "" if it is not known yet
-	Following   job.RosterNumber // the roster whose members this joining node has (nearly) caught up with; zero if none
-	Unreachable []job.NodeID     // members that do not answer this node, if it follows a roster
-	UnreachedBy []job.NodeID     // members that answer this node, but cannot connect to it
-	NeedsPause  time.Duration    // how long the members must pause for the node to catch up; 0 if they need not
+	ID              job.NodeID
+	Name            string
+	Addr            string
+	Devices         int              // number of GPUs or TPU chips; 0 counts as 1
+	Roster          job.RosterNumber // the node's current roster
+	Step            uint64           // steps done
+	Failed          bool             // an all-reduce failed on Roster or, if the node is not a member, on the preceding roster
+	Stalled         bool             // the all-reduce failed because the suspects made no progress
+	Ready           bool             // the node can train
+	Leaving         bool             // the node wants to leave
+	Finished        bool             // the node has run and evaluated the job's last step, and is saving it
+	CannotStore     bool             // the job waits for a checkpoint that this node fails to store
+	Pace            Pace
+	JoinAfter       uint64           // in a drill (a scripted test), the node may join only after this step
+	Suspects        []job.NodeID     // nodes that may have caused the failure
+	Fingerprint     string           // fingerprint of the compute backend, or "" if it is not known yet
+	Following       job.RosterNumber // the roster whose members this joining node has (nearly) caught up with; zero if none
+	Unreachable     []job.NodeID     // members that do not answer this node, if it follows a roster
+	UnreachableFrom []job.NodeID     // members that answer this node, but cannot connect to it
+	NeedsPause      time.Duration    // how long the members must pause for the node to catch up; 0 if they need not
 
 	LastSeen     time.Time // when the last heartbeat came
 	ReadySince   time.Time // when the first heartbeat with Ready came
@@ -113,7 +113,7 @@ func Next(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (next Ros
 	if hb, ok := v.moved(); ok {
 		return v.forced(v.alive, fmt.Sprintf("%s has the new address %s", hb.Name, hb.Addr))
 	}
-	if nodes := v.lockedOut(); len(nodes) > 0 && v.isSavedFor(nodes) {
+	if nodes := v.partitioned(); len(nodes) > 0 && v.isSaved() {
 		return v.replaceMembers(nodes)
 	}
 	if cur.Waits && !v.planned {

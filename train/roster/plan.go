@@ -109,8 +109,8 @@ func (v *view) lostJoiners(candidates []Heartbeat) (why []string) {
 		switch {
 		case i < 0:
 			why = append(why, m.Name+" cannot join any more")
-		case candidates[i].brokenConnections() > 0:
-			why = append(why, m.Name+" cannot reach all members")
+		case candidates[i].countBrokenLinks() > 0:
+			why = append(why, m.Name+" is not connected to all members")
 		case candidates[i].Following.IsZero() && v.step > v.cur.Step+maxPlanSteps:
 			why = append(why, m.Name+" has fallen behind")
 		}
@@ -121,7 +121,7 @@ func (v *view) lostJoiners(candidates []Heartbeat) (why []string) {
 // isNear reports whether a joining node is keeping up with the members' steps, and can reach every member.
 func (v *view) isNear(hb Heartbeat) bool {
 	caughtUp := hb.Following == v.cur.Number || (v.planned && hb.Following == v.cur.Base)
-	return caughtUp && hb.brokenConnections() == 0
+	return caughtUp && hb.countBrokenLinks() == 0
 }
 
 // Followers returns the nodes that should keep up with the steps of cur, because there is
@@ -153,12 +153,12 @@ func Followers(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (ids
 	// There may be more candidates than free places. Prefer those that reach all members, and then the faster ones.
 	slices.SortStableFunc(candidates, func(a, b Heartbeat) int {
 		slower := cmp.Compare(a.Pace.relativeTo(v.typical), b.Pace.relativeTo(v.typical))
-		return cmp.Or(cmp.Compare(a.brokenConnections(), b.brokenConnections()), slower)
+		return cmp.Or(cmp.Compare(a.countBrokenLinks(), b.countBrokenLinks()), slower)
 	})
 
 	// A node with a broken connection fetches nothing. It keeps following, so that it notices a repair.
 	for i, hb := range candidates {
-		if i < room || (room > 0 && hb.brokenConnections() > 0) {
+		if i < room || (room > 0 && hb.countBrokenLinks() > 0) {
 			ids = append(ids, hb.ID)
 		}
 	}

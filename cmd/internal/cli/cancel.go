@@ -46,7 +46,7 @@ without that checkpoint.`, arguments(0, 1, "JOB"),
 			}
 
 			err = c.Stop(cmd.Context(), api.StopRequest{Job: id, Discard: discard})
-			return confirm(cmd, err, "cancelled %s", id)
+			return printDone(cmd, err, "cancelled %s", id)
 		})
 
 	cmd.Example = `  carillon jobs cancel mails

@@ -187,7 +187,7 @@ func (f *storeFlags) pinCommand() *cobra.Command {
 		"Protects a checkpoint from pruning, automatic (save_total_limit) or manual, until it is unpinned.",
 		func(cmd *cobra.Command, s objstore.Store, id job.ID, name string) error {
 			err := checkpoint.Pin(cmd.Context(), s, id, name)
-			return confirm(cmd, err, "pinned checkpoint %s of job %s", name, id)
+			return printDone(cmd, err, "pinned checkpoint %s of job %s", name, id)
 		})
 }
 
@@ -195,7 +195,7 @@ func (f *storeFlags) unpinCommand() *cobra.Command {
 	return f.verb("unpin RUN NAME", "Allows a checkpoint to be pruned again", "",
 		func(cmd *cobra.Command, s objstore.Store, id job.ID, name string) error {
 			err := checkpoint.Unpin(cmd.Context(), s, id, name)
-			return confirm(cmd, err, "unpinned checkpoint %s of job %s", name, id)
+			return printDone(cmd, err, "unpinned checkpoint %s of job %s", name, id)
 		})
 }
 

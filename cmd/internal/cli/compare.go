@@ -3,12 +3,12 @@ package cli
 import (
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"carillon"
 	"carillon/job"
 	"carillon/study/compare"
 	"carillon/study/trial"
-
-	"github.com/spf13/cobra"
 )
 
 // compareFlags are the flags of `carillon compare`.

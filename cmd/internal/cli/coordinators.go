@@ -28,7 +28,7 @@ func coordinatorsCommand() *cobra.Command {
 			"coordinators (two of three) must be running.", arguments(1, 1, "NAME"),
 		func(cmd *cobra.Command, c *client.Client, args []string) error {
 			err := c.RemoveCoordinator(cmd.Context(), args[0])
-			return confirm(cmd, err, "removed coordinator %s", args[0])
+			return printDone(cmd, err, "removed coordinator %s", args[0])
 		})
 	remove.Example = `  carillon cluster coordinators remove c3`
 

@@ -23,7 +23,7 @@ shutdown hooks, such as Kubernetes' preStop.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				err := agent.Drain(cmd.Context(), dir)
-				return confirm(cmd, err, "this machine has left")
+				return printDone(cmd, err, "this machine has left")
 			}
 
 			c, err := f.dial(cmd)
@@ -33,7 +33,7 @@ shutdown hooks, such as Kubernetes' preStop.`,
 			defer c.Close()
 
 			err = c.Drain(cmd.Context(), args[0])
-			return confirm(cmd, err, "%s has left", args[0])
+			return printDone(cmd, err, "%s has left", args[0])
 		},
 	}
 

@@ -50,7 +50,7 @@ func removeJobCommand() *cobra.Command {
 job's id. Delete that directory if you no longer need them, or to give the name to another job.`,
 		func(cmd *cobra.Command, c *client.Client, id job.ID) error {
 			err := c.Forget(cmd.Context(), id)
-			return confirm(cmd, err, "removed job %s from the list; its checkpoints stay in the store", id)
+			return printDone(cmd, err, "removed job %s from the list; its checkpoints stay in the store", id)
 		})
 }
 
@@ -84,7 +84,7 @@ func updateJobCommand() *cobra.Command {
 			u.TimeLimit = &s.TimeLimit
 		}
 		err := c.Update(cmd.Context(), id, u)
-		return confirm(cmd, err, "updated job %s: %v", id, u)
+		return printDone(cmd, err, "updated job %s: %v", id, u)
 	})
 
 	cmd.Example = `  carillon jobs update mails --time-limit 2h`
@@ -97,7 +97,7 @@ func holdCommand(verb, done, short string) *cobra.Command {
 	return jobVerb(verb+" JOB", short, "", func(cmd *cobra.Command, c *client.Client, id job.ID) error {
 		held := verb == "hold"
 		err := c.Update(cmd.Context(), id, ledger.Update{Held: &held})
-		return confirm(cmd, err, "%s job %s", done, id)
+		return printDone(cmd, err, "%s job %s", done, id)
 	})
 }
 
@@ -108,7 +108,7 @@ recipe, priority and time limit. To follow it and fetch its result, repeat its s
 --wait --resume.`,
 		func(cmd *cobra.Command, c *client.Client, id job.ID) error {
 			err := c.Retry(cmd.Context(), id)
-			return confirm(cmd, err, "returned job %s to the queue", id)
+			return printDone(cmd, err, "returned job %s to the queue", id)
 		})
 }
 

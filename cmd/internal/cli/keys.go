@@ -38,7 +38,7 @@ func keysCommand() *cobra.Command {
 		Example: `  carillon serve keys revoke alice`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			err := file.Revoke(args[0])
-			return confirm(cmd, err, "revoked the key of %s", args[0])
+			return printDone(cmd, err, "revoked the key of %s", args[0])
 		},
 	}
 

@@ -39,8 +39,8 @@ func printResult(cmd *cobra.Command, v any, text string) error {
 	return err
 }
 
-// confirm says what a command has done, unless it has failed with err.
-func confirm(cmd *cobra.Command, err error, format string, args ...any) error {
+// printDone says what a command has done, unless it has failed with err.
+func printDone(cmd *cobra.Command, err error, format string, args ...any) error {
 	if err != nil {
 		return err
 	}

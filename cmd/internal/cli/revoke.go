@@ -24,7 +24,7 @@ With --token-file, no machine can join with that token any more. Those that have
 				for _, id := range held {
 					fmt.Fprintln(cmd.OutOrStdout(), "held job", id)
 				}
-				return confirm(cmd, err, "revoked %s, and closed its connections", args[0])
+				return printDone(cmd, err, "revoked %s, and closed its connections", args[0])
 			}
 
 			token, err := os.ReadFile(tokenFile)
@@ -32,7 +32,7 @@ With --token-file, no machine can join with that token any more. Those that have
 				return err
 			}
 			err = c.RevokeToken(cmd.Context(), string(token), force)
-			return confirm(cmd, err, "revoked the token; the machines that have joined with it stay")
+			return printDone(cmd, err, "revoked the token; the machines that have joined with it stay")
 		})
 
 	cmd.Example = `  carillon cluster revoke user/bob

@@ -12,10 +12,10 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/spf13/cobra"
+
 	"carillon"
 	"carillon/internal/subprocess"
-
-	"github.com/spf13/cobra"
 )
 
 // Main runs a program with the arguments of this process, and exits. The first signal cancels the command's
