@@ -15,6 +15,7 @@ type ClusterStatus struct {
 	Leader       string         `json:"leader"`
 	Coordinators []ledger.Peer  `json:"coordinators"`
 	Nonvoters    []ledger.Peer  `json:"learners,omitempty"` // the coordinators that do not vote yet
+	Silent       []ledger.Peer  `json:"silent,omitempty"`   // the coordinators that the leader has not heard from lately
 	Refused      uint64         `json:"refused"`            // number of connections and messages that the leader refused
 	Revoked      []string       `json:"revoked"`
 	Tokens       map[string]int `json:"tokens"` // how often each join token was used, by token id

@@ -123,6 +123,13 @@ func (c *Coordinator) revoke(u leader.User, name string) error {
 			return err
 		}
 	}
+
+	if coordinator, ok := strings.CutPrefix(name, string(pki.Coordinator)+"/"); ok {
+		err := c.asLeader(func() error { return c.checkMajority(c.ledger.Voters(), coordinator) })
+		if err != nil {
+			return fmt.Errorf("%s is not revoked: %w", name, err)
+		}
+	}
 	return c.leader.ProposeFor(u, "revoke "+name, ledger.Entry{Revoke: &ledger.Revoke{Name: name}})
 }
 

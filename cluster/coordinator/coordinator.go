@@ -64,6 +64,7 @@ type Coordinator struct {
 	ledger       *ledger.Ledger
 	leader       *leader.Leader
 	openedLedger atomic.Pointer[ledger.Ledger] // the ledger field again, for handlers that may run before Open has set it
+	opened       time.Time                     // when the ledger was opened
 	raftID       string                        // set only with Config.Cluster
 
 	gaveUp        atomic.Pointer[resignation] // the last resignation; nil if there was none, or the coordinator has led again since
@@ -101,6 +102,7 @@ func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 		return nil, err
 	}
 
+	c.opened = time.Now()
 	c.openedLedger.Store(c.ledger)
 	c.leader = c.newLeader()
 	c.applyRevocations()

@@ -163,6 +163,10 @@ func (c *Coordinator) ownReport(now time.Time) report {
 	h := c.leader.Health()
 	r := report{ID: c.voterID(), Fault: h.Fault, Heard: h.Heard, Reached: slices.Clone(h.Heard), Details: c.ownDetails()}
 
+	if _, err := c.cfg.Identity.CheckExpiry(now); err != nil {
+		r.Fault = "its certificate has expired"
+	}
+
 	last := c.gaveUp.Load()
 	resignedRecently := last != nil && now.Sub(last.at) < resignationMemory
 	if resignedRecently && !c.ledger.Elected() {

@@ -128,6 +128,7 @@ func (c *Coordinator) cluster([]byte) ([]byte, error) {
 		Leader:       c.cfg.ID,
 		Coordinators: c.ledger.Servers(),
 		Nonvoters:    c.ledger.Nonvoters(),
+		Silent:       slices.DeleteFunc(c.ledger.Servers(), c.hears),
 		Refused:      c.hub.Refused(),
 		Revoked:      s.Revoked,
 		Certificates: slices.Clone(s.Certificates),
@@ -161,10 +162,38 @@ func (c *Coordinator) remove(u leader.User, id string) error {
 			return fmt.Errorf("coordinator %s is the only one, so it cannot be removed", id)
 		}
 
+		remaining := slices.DeleteFunc(c.ledger.Voters(), func(p ledger.Peer) bool { return p.ID == id })
+		if err := c.checkMajority(remaining, ""); err != nil {
+			return fmt.Errorf("coordinator %s is not removed: %w", id, err)
+		}
+
 		// Write the audit log entry first. If the leader is removing itself, it can write nothing afterwards.
 		if err := c.leader.Record(u, "", "remove coordinator "+id); err != nil {
 			return err
 		}
 		return c.ledger.RemoveServer(id)
 	})
+}
+
+// checkMajority returns an error unless most of the voters work, apart from the coordinator with the excluded name.
+func (c *Coordinator) checkMajority(voters []ledger.Peer, excluded string) error {
+	working := 0
+	for _, p := range voters {
+		name := pki.Name{Role: pki.Coordinator, Name: job.NodeID(p.ID).Name()}
+		if c.hears(p) && name.Name != excluded && !slices.Contains(c.ledger.State().Revoked, name.String()) {
+			working++
+		}
+	}
+
+	if 2*working <= len(voters) {
+		return fmt.Errorf("only %d of %d coordinators would work, which is no majority; first start another one, or remove a silent one",
+			working, len(voters))
+	}
+	return nil
+}
+
+// hears reports whether a coordinator is this one, or has reported lately. After its start, this one gives the others time to do so.
+func (c *Coordinator) hears(p ledger.Peer) bool {
+	hasReported := slices.ContainsFunc(c.otherReports(time.Now()), func(r report) bool { return r.ID == p.ID })
+	return hasReported || p.ID == c.voterID() || time.Since(c.opened) < c.cfg.Patience
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -108,7 +109,27 @@ func TestRevokeRefusesAMistypedName(t *testing.T) {
 			t.Errorf("%s: held %v, %v", name, held, err)
 		}
 	}
+	if _, err := ops.Revoke(t.Context(), "coordinator/c1", true); err == nil || !strings.Contains(err.Error(), "no majority") {
+		t.Errorf("the only coordinator: got %v", err)
+	}
 	if revoked := c.cluster().Revoked; len(revoked) != 2 {
 		t.Errorf("revoked: %v", revoked)
+	}
+}
+
+func TestARemovalMustLeaveAMajority(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+
+	c := newTestCluster(t, nil, "c1", "c2", "c3")
+	all := c.cluster().Coordinators
+	c.members["c2"].stop()
+	testtool.Until(t, "c2 is listed as silent", func() bool { return slices.Equal(c.cluster().Silent, all[1:2]) })
+
+	if err := c.request(api.VerbRemove, all[2].ID, nil); err == nil || !strings.Contains(err.Error(), "no majority") {
+		t.Errorf("a working coordinator: got %v", err)
+	}
+	if err := c.request(api.VerbRemove, all[1].ID, nil); err != nil {
+		t.Errorf("the silent coordinator: %v", err)
 	}
 }

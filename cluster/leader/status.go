@@ -176,6 +176,11 @@ func (v *view) errors() (all []string) {
 				"the store does not respond, or is too slow for save_steps")
 	}
 
+	if crashes := len(v.crashesSinceProgress()); v.job.End == nil && keepsFailing(crashes) {
+		all = append(all, fmt.Sprintf("the job has crashed %d times without progress, but another machine may still run it; "+
+			"it waits for up to %.0f minutes for one that is gone", crashes, repairWait.Minutes()))
+	}
+
 	// The nodes are visited from the oldest to the newest, so that a machine's newer errors replace its older ones.
 	byMachine := map[string]string{}
 	nodes := slices.SortedFunc(slices.Values(v.nodes), newestFirst)
@@ -200,10 +205,18 @@ func (v *view) errors() (all []string) {
 
 // addressErrors names each node that others cannot reach, and the fix.
 func (v *view) addressErrors() []string {
+	step := v.step()
 	byNode := map[string]roster.BrokenLink{}
 	for _, n := range v.nodes {
 		if v.job.End != nil || !v.alive(n) {
 			continue
+		}
+
+		// A job that needs both nodes keeps trying them, so they may be members.
+		for _, f := range v.job.Roster.Failures {
+			if f.To == n.heartbeat.Name && f.Count > 1 && f.Step >= step {
+				byNode[f.To] = roster.BrokenLink{From: f.From, To: f.To, Addr: n.heartbeat.Addr}
+			}
 		}
 		for _, link := range roster.BrokenLinks(v.now, v.job.Roster, v.rosterHeartbeat(n)) {
 			byNode[link.To] = link

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"sync"
@@ -53,6 +54,7 @@ func (c *rawConn) abort() {
 type abortableDialer struct {
 	onError  func(error)   // called once, at the connection's first error; must not block
 	received atomic.Uint64 // bytes read from the connection
+	dialErr  error         // why Dial has failed; nats.go may say only "no servers available"
 	conn     atomic.Pointer[rawConn]
 
 	ctx    context.Context // ends with abort
@@ -80,7 +82,7 @@ func (d *abortableDialer) connect(ctx context.Context, url string, opts ...nats.
 	nc, err := nats.Connect(url, append(defaults, opts...)...)
 	if err != nil {
 		d.abort()
-		return nil, dialError(err)
+		return nil, cmp.Or(d.dialErr, err)
 	}
 	return nc, nil
 }
@@ -89,6 +91,7 @@ func (d *abortableDialer) connect(ctx context.Context, url string, opts ...nats.
 func (d *abortableDialer) Dial(network, addr string) (net.Conn, error) {
 	raw, err := (&net.Dialer{Timeout: timeouts.Network}).DialContext(d.ctx, network, addr)
 	if err != nil {
+		d.dialErr = err
 		return nil, err
 	}
 

@@ -6,10 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
-
-	"github.com/nats-io/nats.go"
 )
 
 // errorList joins errors in one line.
@@ -49,12 +46,4 @@ func withCause(ctx context.Context, err error) error {
 		return err
 	}
 	return fmt.Errorf("%w: %w", err, context.Cause(ctx))
-}
-
-// dialError turns nats.go's vague "no servers available" back into "connection refused".
-func dialError(err error) error {
-	if errors.Is(err, nats.ErrNoServers) {
-		return syscall.ECONNREFUSED
-	}
-	return err
 }

@@ -130,7 +130,7 @@ func TestAFullSocketDoesNotEndAnExchange(t *testing.T) {
 	m.Begin(1, 0)
 	m.channels[0].out[1].window = 1 << 40
 
-	ctx := within(t, 2*timeouts.Network)
+	ctx := within(t, timeouts.Network+timeouts.Keepalive)
 	_, err := m.Exchange(ctx, hop0, [][]byte{nil, make([]byte, 64<<20)}, nil, anySize)
 	if ctx.Err() == nil {
 		t.Errorf("the exchange has ended before its deadline: %v", err)

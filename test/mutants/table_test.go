@@ -372,7 +372,7 @@ var mutants = []mutant{
 		"min(rounds*Channels, withSmallestPieces)", "min(rounds<<20, withSmallestPieces)",
 		[]string{"allreduce TestSegmentCount"}},
 	{"a-large-all-reduce-keeps-the-link-busy", "a full socket breaks the connection", "cluster/wire/form.go",
-		"p.Peer, frameWriteTimeout)", "p.Peer, timeouts.Keepalive)",
+		"p.Peer, frameWriteTimeout)", "p.Peer, timeouts.Network)",
 		[]string{"cluster/wire TestAFullSocketDoesNotEndAnExchange"}},
 	{"a-large-state-is-stored-in-place", "the update does not wait", "train/saving.go",
 		"s.saver.Release(func() { s.work.Add(1) })", "",

@@ -44,6 +44,8 @@ func printCluster(w io.Writer, all api.ClusterStatus) {
 		switch {
 		case job.NodeID(p.ID).Name() == all.Leader:
 			mark = "leader"
+		case slices.Contains(all.Silent, p):
+			mark = "does not answer"
 		case slices.Contains(all.Nonvoters, p):
 			mark = "catching up, does not vote yet"
 		}

@@ -52,7 +52,7 @@ var hints = []struct {
 	{wraps(carillon.ErrNeedsNoNodes), "use carillon train"},
 	{wraps(carillon.ErrNoStore), "name it with --store"},
 	{wraps(carillon.ErrBadStore), "carillon store check says more"},
-	{wraps(carillon.ErrNoCheckpoints), "if the store is elsewhere, name it with --store"},
+	{wraps(carillon.ErrNoCheckpoints), "a store outside the run must be named with --store"},
 	{wraps(carillon.ErrWhichJob), "choose one with --job"},
 	{wraps(carillon.ErrNeedsFormat), "add --format merged or --format gguf"},
 	{wraps(carillon.ErrOutIsFile), "--format gguf writes the GGUF file into that directory, beside a Modelfile"},

@@ -31,7 +31,7 @@ func jobsCommand() *cobra.Command {
 
 	cmd.AddCommand(list, statusCommand(), logsCommand(), cancelCommand())
 	cmd.AddCommand(holdCommand("hold", "held", "Saves a job, and takes its machines away"))
-	cmd.AddCommand(holdCommand("release", "released", "Lets a held job run"))
+	cmd.AddCommand(holdCommand("release", "free to run", "Lets a held job run"))
 	cmd.AddCommand(retryJobCommand(), updateJobCommand(), removeJobCommand(), limitsCommand(), history)
 	return cmd
 }
@@ -93,11 +93,11 @@ func updateJobCommand() *cobra.Command {
 	return cmd
 }
 
-func holdCommand(verb, done, short string) *cobra.Command {
+func holdCommand(verb, state, short string) *cobra.Command {
 	return jobVerb(verb+" JOB", short, "", func(cmd *cobra.Command, c *client.Client, id job.ID) error {
 		held := verb == "hold"
 		err := c.Update(cmd.Context(), id, ledger.Update{Held: &held})
-		return printDone(cmd, err, "%s job %s", done, id)
+		return printDone(cmd, err, "job %s is now %s", id, state)
 	})
 }
 

@@ -25,7 +25,7 @@ that trains on this machine alone cannot notice a device that is wrong from the 
 administrator's certificate.`, arguments(1, 1, "MACHINE"),
 		func(cmd *cobra.Command, c *client.Client, args []string) error {
 			err := c.Clear(cmd.Context(), args[0])
-			return printDone(cmd, err, "cleared the quarantine and the failures of %s", args[0])
+			return printDone(cmd, err, "%s now has no quarantine and no recorded failures", args[0])
 		})
 	clear.Example = `  carillon cluster nodes clear gpu2`
 
