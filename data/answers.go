@@ -2,6 +2,7 @@ package data
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -61,10 +62,19 @@ func repeatedAnswers(rows []shardRow) float64 {
 	found := map[[4]int32]occurrences{}
 	answer := 0
 
+	// A copy of an example makes memorizing only easier, so it does not count as another answer.
+	isCopy := map[string]bool{}
+
 	for _, row := range rows {
+		key := fmt.Sprint(row.Tokens)
+		if isCopy[key] || row.Validation {
+			continue
+		}
+		isCopy[key] = true
+
 		gram := padding
 		for _, label := range row.Labels {
-			if label == shard.Ignore || row.Validation {
+			if label == shard.Ignore {
 				gram = padding
 				continue
 			}

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"slices"
 	"testing"
 
 	"carillon/shard"
@@ -19,10 +20,11 @@ func TestRepeatedAnswers(t *testing.T) {
 		"plain text":        {[][]int32{nil}, 0},
 	} {
 		var rows []shardRow
-		for _, labels := range tt.labels {
-			rows = append(rows, shardRow{Example: shard.Example{Labels: labels}})
+		for i, labels := range tt.labels {
+			rows = append(rows, shardRow{Example: shard.Example{Tokens: []int32{int32(i)}, Labels: labels}})
 		}
-		if got := repeatedAnswers(rows); got != tt.want {
+
+		if got := repeatedAnswers(slices.Repeat(rows, 3)); got != tt.want {
 			t.Errorf("%s: %g, want %g", name, got, tt.want)
 		}
 	}

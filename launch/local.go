@@ -124,13 +124,8 @@ func (l Local) check(ctx context.Context, t *training) (setup nodeSetup, err err
 		return setup, job.BadInput(err)
 	}
 
-	if spare := t.spec.Nodes - t.spec.Lanes; spare > 0 {
-		t.env.Note(fmt.Sprintf("%d nodes for %d lanes: %d will be warm spares, which take over when another is lost; "+
-			"to train on all, %s", t.spec.Nodes, t.spec.Lanes, spare, t.spec.LanesAdvice(t.spec.Nodes)))
-	}
-
 	predicted, setup, err := l.predict(ctx, t.env, t.plan)
-	t.run.Origin.Backend = predicted.Platform
+	t.run.Origin.Backend = cmp.Or(t.run.Origin.Backend, predicted.Platform)
 	if _, tooLarge := errors.AsType[*memory.TooLargeError](err); !tooLarge {
 		return setup, err
 	}
@@ -156,6 +151,11 @@ func (l Local) PredictMemory(ctx context.Context, env run.Env, p *plan.Plan) (me
 // predict chooses one backend for all nodes, predicts their memory, and returns their setup. If the
 // error is a *memory.TooLargeError, the prediction and the setup are still valid, so that Force can start the job anyway.
 func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ memory.Prediction, setup nodeSetup, err error) {
+	if spec := p.Spec; spec.Nodes > spec.Lanes {
+		env.Note(fmt.Sprintf("%d nodes for %d lanes: %d will be warm spares, which take over when another is lost; to train on all, %s",
+			spec.Nodes, spec.Lanes, spec.Nodes-spec.Lanes, spec.LanesAdvice(spec.Nodes)))
+	}
+
 	j := memory.NewPlan(p.Spec, p.Base)
 	j.Coordinators = l.coordinators()
 	j.Drills = l.Drills

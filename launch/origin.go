@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -15,6 +16,9 @@ func (t *training) recordOrigin() {
 	o := &t.run.Origin
 	if earlier, err := run.Open(t.run.Dir); err == nil && t.plan.Resume {
 		o.Programs = earlier.Origin.Programs
+		if earlier.Origin.Fingerprint != "" {
+			o.Backend = cmp.Or(earlier.Origin.Backend, o.Backend) // It belongs to the fingerprint, which a job keeps.
+		}
 
 		// Keep the earlier XLA flags. If the job has already finished, no node will start and report them.
 		t.recordXLAFlags(earlier.Origin.XLAFlags)

@@ -198,10 +198,7 @@ func (j setup) idleWarning() string {
 
 	lanes := j.memoryPlan.Lanes
 	devices := j.Count * j.Devices
-	remedy := betterMachines[step.Limit()]
-	if devices > 1 {
-		remedy = cmp.Or(remedy, "use fewer devices")
-	}
+	remedy := cmp.Or(betterMachines[step.Limit()], j.fewerDevices())
 
 	var remedies []string
 	switch busyLanes, _ := j.busyLanes(); {
@@ -218,6 +215,23 @@ func (j setup) idleWarning() string {
 
 	advice := cmp.Or(strings.Join(remedies, ", or "), "they wait for "+step.Limit())
 	return fmt.Sprintf("the devices would be idle for %.0f %% of the time; %s", 100*(1-step.Busy), advice)
+}
+
+// fewerDevices says what half of each machine's devices would cost, or returns "" if that would save no money.
+func (j setup) fewerDevices() string {
+	half := j
+	half.Devices /= 2
+	half.memoryPlan.Devices = half.Devices
+	if half.Devices == 0 {
+		return ""
+	}
+
+	ratio := half.step().Seconds() / j.step().Seconds()
+	if ratio > 2*worthAdvising {
+		return ""
+	}
+	return fmt.Sprintf("use fewer devices: with %d in a machine, a step would take an estimated %.0f %% of the time",
+		half.Devices, 100*ratio)
 }
 
 // busyLanes returns a larger number of lanes that keeps the devices busy enough and fits into memory, and the host

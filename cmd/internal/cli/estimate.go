@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 
 	"github.com/spf13/cobra"
@@ -82,7 +83,21 @@ func (f estimateFlags) run(cmd *cobra.Command, arg string) error {
 	p.Announce(env)
 
 	// A job that does not fit still has an estimate, which is printed before the error is returned.
-	e, estimateErr := carillon.EstimateOn(p, f.Machines)
+	var e carillon.Estimate
+	var estimateErr error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		e, estimateErr = carillon.EstimateOn(p, f.Machines)
+	}()
+
+	// Building the programs of a large model takes a while, and cannot be interrupted.
+	select {
+	case <-done:
+	case <-cmd.Context().Done():
+		return context.Cause(cmd.Context())
+	}
+
 	for _, text := range e.Warnings {
 		env.Emit(run.Warning{Text: text})
 	}
