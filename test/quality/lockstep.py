@@ -51,7 +51,9 @@ def run_peer(recipe, records):
     with tempfile.TemporaryDirectory() as directory:
         trainer = getattr(lockstep_peers, recipe["task_type"])(recipe, records, directory)
         trainer.train()
-    return curves(trainer.state.log_history)
+
+    # The value of GRPO's surrogate loss means nothing, so Carillon logs the negative reward as the loss.
+    return curves(dict(step, loss=-step["reward"]) if "reward" in step else step for step in trainer.state.log_history)
 
 
 def compare(args, task):
