@@ -76,3 +76,6 @@ type Leader struct {
 	Term  uint64  `json:"term"`
 	Since float64 `json:"since_seconds"`
 }
+
+// AddressAdvice ends each of Status.Errors that is about a node which others cannot reach.
+const AddressAdvice = "open that port or advertise another address"

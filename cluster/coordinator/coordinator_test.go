@@ -269,7 +269,7 @@ func TestNodeKeptOutIsToldWhy(t *testing.T) {
 	c.waitForRoster("n1", n1)
 
 	testtool.Until(t, "n2 is told why", func() bool {
-		return strings.Contains(n2.last().KeptOut, "n1 got no valid answer from this node at nats://127.0.0.1:1")
+		return strings.Contains(n2.last().KeptOut, "n1 gets no answer from n2 at nats://127.0.0.1:1")
 	})
 	for _, n := range c.status().Nodes {
 		if (n.KeptOut != "") != (n.Name == "n2") {

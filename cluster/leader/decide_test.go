@@ -110,7 +110,8 @@ func machine(name string, failures int, reports ...func(*wire.MachineHeartbeat))
 		for i := range failures {
 			m.heartbeat.Failures = uint(i + 1)
 			for _, s := range v.reportedStrikes() {
-				if s.Step = v.step(); !ledger.HasStrike(v.strikes[s.Machine], s.ID) {
+				s.Step = v.step()
+				if !ledger.HasStrike(v.strikes[s.Machine], s.ID) {
 					v.strikes[s.Machine] = append(v.strikes[s.Machine], s)
 				}
 			}

@@ -225,8 +225,7 @@ func (v *view) addressErrors() []string {
 
 	var all []string
 	for _, name := range slices.Sorted(maps.Keys(byNode)) {
-		all = append(all, fmt.Sprintf("%v; open that port, or start carillon node on %s with --advertise HOST or with --listen none",
-			byNode[name], wire.MachineOf(name)))
+		all = append(all, fmt.Sprintf("%v; on %s, %s", byNode[name], wire.MachineOf(name), api.AddressAdvice))
 	}
 	return all
 }

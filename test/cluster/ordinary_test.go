@@ -57,7 +57,7 @@ func TestAddresses(t *testing.T) {
 	c.startNodeOn("c1", "n2")
 	c.startNode("n3")
 	c.awaitStepOf("n2", "n3")
-	c.awaitOutput("no answer from n1 at nats://"+dockerIP+":7402; .* on n1 with --advertise", "jobs", "status")
+	c.awaitOutput("no answer from n1 at nats://"+dockerIP+":7402; on n1, .*--advertise", "jobs", "status")
 
 	h := c.hosts["n3"]
 	if err := h.net.renumber(h, 99); err != nil {

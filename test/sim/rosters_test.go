@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"carillon/allreduce"
+	"carillon/cluster/api"
 	"carillon/cluster/ledger"
 	"carillon/internal/testtool"
 	"carillon/internal/timeouts"
@@ -229,7 +230,7 @@ func TestHealthyMachinesTrainWithoutAnUnreachableOne(t *testing.T) {
 			}
 
 			w.mustSubmit("a", long, "nodes: 2\nmin_nodes: 1\n")
-			w.statusSays("on m1 with --advertise", time.Minute)
+			w.statusSays("on m1, "+api.AddressAdvice, time.Minute)
 			w.until("the healthy machines train", 10*time.Second, func() bool {
 				return len(w.members()) == tt.healthy && w.members()[0].Machine == "m2"
 			})

@@ -147,6 +147,9 @@ func formatLosses(m train.Metrics) string {
 
 func printErrors(w io.Writer, s jobStatus) {
 	for _, e := range s.Errors {
+		if strings.HasSuffix(e, api.AddressAdvice) {
+			e += " (carillon node --advertise HOST; behind NAT, --listen none)"
+		}
 		fmt.Fprintf(w, "error\t%s\n", e)
 	}
 }
