@@ -260,7 +260,7 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 		{
 			"a joiner no longer reaches a member", plan,
 			[]Heartbeat{heartbeat("a", 4, 9), heartbeat("b", 4, 9), heartbeat("d", 0, 9, unreachable("b"))}, nil, Planned, "a b",
-			"d cannot reach all members",
+			"d is not connected to all members",
 		},
 		{
 			"a joiner is behind for a moment", plan,
