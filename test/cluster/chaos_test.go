@@ -340,6 +340,11 @@ func (c *chaos) strike() {
 		c.deck = append(c.deck, more...)
 	}
 
+	// In the spare time, repeated faults would only hold up the kinds that need a healthy cluster.
+	if time.Now().After(c.end) {
+		c.deck = slices.DeleteFunc(c.deck, func(f fault) bool { return c.struck[f.name] > 0 })
+	}
+
 	for i, f := range c.deck {
 		machines := f.machines(c)
 		if machines == nil {
