@@ -27,8 +27,8 @@ type coordinatorRoute struct {
 	isLocal bool       // whether the coordinator runs on this machine
 }
 
-// detectAdvertiseHost returns the host at which nodes and coordinators reach this machine. coordinators holds their URLs. It sends nothing but
-// DNS queries, and one coordinator whose name resolves is enough.
+// detectAdvertiseHost returns the host at which nodes and coordinators reach this machine. coordinators holds their URLs. It sends
+// nothing but DNS queries, and one coordinator whose name resolves is enough.
 func detectAdvertiseHost(coordinators []string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeouts.Network)
 	defer cancel()
