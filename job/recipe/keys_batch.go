@@ -79,10 +79,12 @@ const (
 
 	// The default batch size grows up to maxBatch, as long as an epoch still has stepsPerEpoch steps. LoRA tolerates
 	// larger batches less well than full fine-tuning (Schulman et al., 2025, "LoRA Without Regret"), which goes on to
-	// maxFullBatch, as in Tulu 3 and Alpaca.
-	maxBatch      = 32
-	maxFullBatch  = 128
-	stepsPerEpoch = 125
+	// maxFullBatch, as in Tulu 3 and Alpaca. Such a batch needs largeBatchSteps steps in an epoch: in a short run, its
+	// higher learning rate does not make up for the fewer steps (docs/results.md#default-hyperparameters).
+	maxBatch        = 32
+	maxFullBatch    = 128
+	stepsPerEpoch   = 125
+	largeBatchSteps = 1000
 
 	// A task with a classification or regression head gets a batch size of at least headBatch, provided that there
 	// are headBatchExamples examples or more. An example with only one label gives a noisy gradient, and in a batch
@@ -135,7 +137,7 @@ func (r *resolver) batchSizeForData() int {
 
 	limit := maxBatch
 	if r.spec.Method == "full" {
-		limit = min(maxFullBatch, maxFullLanes*r.examplesThatFit())
+		limit = min(max(maxBatch, examples/largeBatchSteps), maxFullBatch, maxFullLanes*r.examplesThatFit())
 	}
 
 	batch = min(batch, limit)
