@@ -12,14 +12,15 @@ from typing import Callable
 
 from huggingface_hub import snapshot_download
 from safetensors.numpy import load_file, save_file
-from tokenizers import Tokenizer
+from tokenizers import ByteLevelBPETokenizer, Tokenizer
 
 import tasks
 from runs import Carillon, Results, read_records, write_records
 
 CHAT_MODEL = dict(base_model=tasks.SMOLLM2, chat_template="chatml", method="lora")
-SENTENCE_LEN = 12
-SMALL_DECODER = dict(base_model="../distilgpt2", sequence_len=SENTENCE_LEN, num_epochs=1, val_set_size=0)
+SENTENCE_TASKS = ("banking77", "trec", "goemotions", "stsb")
+SMALL_DECODER = dict(base_model="../distilgpt2", val_set_size=0)
+TINY_DECODER = dict(base_model="../tiny/run/model", val_set_size=0)
 
 
 def split(records, train, test):
@@ -32,12 +33,22 @@ def distilgpt2():
     return pathlib.Path(snapshot_download("distilbert/distilgpt2", allow_patterns=["config.json", "tokenizer.json", "model.safetensors"]))
 
 
-def sentences(data, count):
-    """Questions, comments and captions that fit SENTENCE_LEN with their EOS. They are short so that a CPU can train on enough of them."""
+def texts_of(data, *names):
+    return sorted({r["text"].strip() for name in names for part in tasks.TASKS[name].read(data) for r in part or []})
+
+
+def sentences(data, count, length=8):
+    """Questions, comments and captions that fit a length with their EOS. They are short so that a CPU can train on enough of them."""
     tokenizer = Tokenizer.from_file(str(distilgpt2() / "tokenizer.json"))
-    parts = (part or [] for name in ("banking77", "trec", "goemotions", "stsb") for part in tasks.TASKS[name].read(data))
-    texts = sorted({r["text"].strip() for part in parts for r in part})
-    return split([{"text": text} for text in texts if len(tokenizer.encode(text)) < SENTENCE_LEN], count, 800)
+    return split([{"text": text} for text in texts_of(data, *SENTENCE_TASKS) if len(tokenizer.encode(text)) < length], count, 800)
+
+
+def phrases(data, count):
+    """The shortest of those sentences and of SST-2's phrases. The phrases overlap each other, so only sentences are tested on."""
+    _, test = sentences(data, 0, length=12)
+    tested = {r["text"] for r in test}
+    shortest = sorted((text for text in texts_of(data, "sst2", *SENTENCE_TASKS) if text not in tested), key=len)[:count]
+    return split([{"text": text} for text in shortest], count, 0)[0], test
 
 
 def chats(data, count):
@@ -73,7 +84,8 @@ JOBS = {
     "chats": Job(chats, 200, CHAT_MODEL),
     "persona": Job(persona, 60, CHAT_MODEL),
     "lora": Job(sentences, 4000, dict(SMALL_DECODER, method="lora")),
-    "full": Job(sentences, 16000, dict(SMALL_DECODER, method="full")),
+    "full": Job(phrases, 64000, dict(TINY_DECODER, method="full")),
+    "full-128": Job(phrases, 64000, dict(TINY_DECODER, method="full", batch_size=128)),
     "gpu-classifier": Job(phrasebank, 300, dict(base_model=tasks.MINILM, method="lora"), "fakegpu"),
     "gpu-chats": Job(chats, 50, CHAT_MODEL, "fakegpu"),
     "gpu-dpo": Job(preferences, 96, dict(CHAT_MODEL, task_type="dpo", val_set_size=0), "fakegpu"),
@@ -90,10 +102,10 @@ class Comparison:
 COMPARISONS = {
     "epochs-chats": Comparison("chats", dict(num_epochs=5)),
     "epochs-persona": Comparison("persona", dict(num_epochs=3, learning_rate=1e-3)),
-    "batch-lora": Comparison("lora", dict(batch_size=8)),
+    "batch-lora": Comparison("lora", dict(batch_size=8, lanes=1)),  # More lanes would only be slower.
     "rate-lora": Comparison("lora", dict(learning_rate=7.5e-4)),
     "batch-full": Comparison("full", dict(batch_size=32)),
-    "compression": Comparison("full", dict(compression="q32"), share_of_gain=0.01),
+    "compression": Comparison("full-128", dict(compression="q32"), share_of_gain=0.01),
     "bf16-classifier": Comparison("gpu-classifier", dict(bf16=False)),
     "bf16-chats": Comparison("gpu-chats", dict(bf16=False)),
     "bf16-dpo": Comparison("gpu-dpo", dict(bf16=False)),
@@ -106,7 +118,7 @@ def write_small_decoder(data, directory):
     config, tokenizer = (json.loads((source / name).read_text()) for name in ("config.json", "tokenizer.json"))
     bpe, (end,) = tokenizer["model"], tokenizer["added_tokens"]
 
-    texts = [r["text"] for part in sentences(data, JOBS["full"].records) for r in part]
+    texts = [r["text"] for part in sentences(data, JOBS["lora"].records) for r in part]
     needed = {token for encoded in Tokenizer.from_str(json.dumps(tokenizer)).encode_batch(texts) for token in encoded.tokens}
     for left, right in map(str.split, reversed(bpe["merges"])):
         if left + right in needed:
@@ -126,21 +138,43 @@ def write_small_decoder(data, directory):
     (directory / "config.json").write_text(json.dumps(config))
 
 
+def pretrain_tiny_decoder(args, directory):
+    """Pretrains a GPT-2 with two blocks on AG News. The large batches of `full` need so many records that DistilGPT2 would take a day."""
+    import transformers
+
+    texts = texts_of(args.data, "agnews")
+    write_records(directory / "train.jsonl", [{"text": text} for text in texts])
+
+    transformers.set_seed(0)
+    config = transformers.GPT2Config(vocab_size=2048, n_positions=256, n_embd=64, n_layer=2, n_head=2, bos_token_id=0, eos_token_id=0)
+    transformers.GPT2LMHeadModel(config).save_pretrained(directory / "random")
+    tokenizer = ByteLevelBPETokenizer()
+    tokenizer.train_from_iterator(texts, config.vocab_size, show_progress=False, special_tokens=["<|endoftext|>"])
+    tokenizer.save(str(directory / "random/tokenizer.json"))
+
+    train(args, directory, dict(base_model="./random", method="full", num_epochs=2, learning_rate=3e-3, batch_size=32, val_set_size=0))
+
+
+def train(args, directory, keys, backend="cpu"):
+    """Trains on a directory's train.jsonl, or resumes its run."""
+    recipe = dict(keys, watch="none", save_total_limit=1, datasets=[dict(path="train.jsonl")])
+    (directory / "recipe.yaml").write_text(json.dumps(recipe))
+
+    resume = ["--resume"] if (directory / "run").exists() else []
+    args.carillon.run(directory, "train", "recipe.yaml", "--out", "run", "--backend", backend, *resume)
+
+
 def result(args, name, keys, seed):
     """Trains a job with some keys changed, and returns its directory and the test loss of its exported model."""
-    def train():
+    def run():
         job = JOBS[name]
         directory = args.out / "-".join([name, str(seed), *keys, args.carillon.hash])
         for file, records in zip(("train.jsonl", "test.jsonl"), job.read(args.data, job.records)):
             write_records(directory / file, records)
-        recipe = dict(job.keys | keys, seed=seed, watch="none", save_total_limit=1, datasets=[dict(path="train.jsonl")])
-        (directory / "recipe.yaml").write_text(json.dumps(recipe))
-
-        resume = ["--resume"] if (directory / "run").exists() else []
-        args.carillon.run(directory, "train", "recipe.yaml", "--out", "run", "--backend", job.backend, *resume)
+        train(args, directory, dict(job.keys | keys, seed=seed), job.backend)
         return dict(directory=directory.name, loss=test_loss(args, directory, "run"))
 
-    return Results(args.out / "convergence.jsonl").get(train, job=name, keys=keys, seed=seed, binary=args.carillon.hash)
+    return Results(args.out / "convergence.jsonl").get(run, job=name, keys=keys, seed=seed, binary=args.carillon.hash)
 
 
 def test_loss(args, directory, model):
@@ -176,6 +210,8 @@ def main():
 
     if not (args.out / "distilgpt2/config.json").exists():
         write_small_decoder(args.data, args.out / "distilgpt2")
+    if not (args.out / "tiny/run/model").exists():
+        pretrain_tiny_decoder(args, args.out / "tiny")
 
     print("| test loss | default | alternative | difference | allowed |\n" + "|---" * 5 + "|")
     return "\n".join([f"{name}: the default is worse" for name in args.rows if not compare(args, name)]) or None
