@@ -28,7 +28,7 @@ var setups = []struct {
 	},
 	{
 		name: "another job with most of the memory",
-		env:  []string{"CUDAEMU_TAKEN_MIB=21500"}, trains: true,
+		env:  []string{"CUDAEMU_TAKEN_MIB=21500"}, flags: []string{"--verbose"}, trains: true,
 		want: `(?s)other programs and CUDA's context hold 23 GB.*which has 56\d MB`,
 	},
 	{
