@@ -12,7 +12,7 @@ import peer
 from runs import PEER_RESULTS, Carillon, Results, read_records, write_records
 from tasks import TASKS, calibration_error
 
-QUICK = {"sms": (1, 2, 3), "phrasebank": (1,), "banking77-8-shot": (1,), "stsb": (1,), "goemotions": (1,)}
+QUICK = {"sms": (1, 2, 3), "phrasebank": (1,), "banking77-8-shot": (1, 2, 3), "stsb": (1,), "goemotions": (1,)}
 TOLERANCE = 0.02
 
 
