@@ -28,6 +28,17 @@ const repairWait = time.Hour
 
 func (v *view) awaitsRepairs() bool { return v.memory.crashing.duration(v.now) < repairWait }
 
+// keepsCrashing reports whether the job would have spent its budget if no other machine could run it.
+func (v *view) keepsCrashing() bool {
+	repeats, _ := v.repeatedCrashes(v.crashesSinceProgress())
+
+	total := 0
+	for _, count := range repeats {
+		total += count
+	}
+	return total >= crashBudget
+}
+
 // failOnCrashes fails a job that has spent its budget, and withdraws the strikes that it has caused.
 func failOnCrashes(v *view) decision {
 	if !v.canGetNodes {
@@ -41,7 +52,7 @@ func failOnCrashes(v *view) decision {
 
 	repeats, quarantined := v.repeatedCrashes(crashes)
 	canMove, isTrying := v.otherMachines(repeats)
-	mayBeReplaced := v.awaitsRepairs() && v.hasLostHealthyMachine(repeats)
+	mayBeReplaced := len(repeats) == 1 && v.awaitsRepairs() && v.hasLostHealthyMachine(repeats)
 
 	// A machine that may itself be at fault counts only once.
 	spent := 0

@@ -40,6 +40,7 @@ type leaderMemory struct {
 	storeOpened  bool      // whether HEAD was read, and this ledger has claimed the store
 	headRead     time.Time // when HEAD was read last
 	headChanged  time.Time // when this leader first saw HEAD at savedStep
+	committed    time.Time // when this leader last saw HEAD advance; zero if the checkpoint is older than its term
 	savedStep    uint64    // step of the checkpoint that HEAD points to
 	evalDue      bool      // whether the checkpoint of savedStep lacks its evaluation
 	verifiedStep uint64    // step of a checkpoint that a node reported as damaged, but the leader found intact
@@ -54,7 +55,7 @@ type leaderMemory struct {
 	followers []job.NodeID // nodes that are applying the members' steps in order to join them
 	stopping  lasting      // how long the job has been stopping
 	unwritten lasting      // how long steps have been waiting for metrics.jsonl while none was written
-	crashing  lasting      // how long the job has been without progress since a crash
+	crashing  lasting      // how long the job has had crashBudget repeated crashes
 	machines  machineHistory
 
 	// struck holds the IDs of recently recorded strikes. If a user clears a strike from the ledger while the failed
@@ -292,7 +293,7 @@ func (v *view) policy() roster.Policy {
 		SuspectTimeout:   timeouts.Suspect,
 		JoinWait:         joinWait,
 		Saved:            v.memory.settledStep(),
-		SavedAt:          v.memory.headChanged,
+		SavedAt:          v.memory.committed,
 	}
 
 	if n := v.assignedNodes(); n > 0 {

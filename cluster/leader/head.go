@@ -229,6 +229,9 @@ func (w storeWorker) setHead(head checkpoint.Head) {
 	w.l.mu.Lock()
 	defer w.l.mu.Unlock()
 
+	if w.memory.storeOpened && head.Step > w.memory.savedStep {
+		w.memory.committed = time.Now()
+	}
 	if !w.memory.storeOpened || head.Step != w.memory.savedStep {
 		w.memory.lastSave = time.Now()
 		w.memory.headChanged = w.memory.lastSave

@@ -368,7 +368,7 @@ func (l *Leader) decideNext(s *jobState, j *ledger.Job) decision {
 		s.memory.unwritten.update(v.now, s.records.isBehind(v))
 		s.memory.rollback.update(v.now, v.corruptingNode() != nil)
 		s.memory.stopping.update(v.now, j.Stop != nil)
-		s.memory.crashing.update(v.now, len(v.crashesSinceProgress()) > 0)
+		s.memory.crashing.update(v.now, v.keepsCrashing())
 		v.memory = s.memory
 	})
 

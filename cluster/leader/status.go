@@ -176,9 +176,9 @@ func (v *view) errors() (all []string) {
 				"the store does not respond, or is too slow for save_steps")
 	}
 
-	if crashes := len(v.crashesSinceProgress()); v.job.End == nil && keepsFailing(crashes) {
+	if v.job.End == nil && v.keepsCrashing() {
 		all = append(all, fmt.Sprintf("the job has crashed %d times without progress, but another machine may still run it; "+
-			"it waits for up to %.0f minutes for one that is gone", crashes, repairWait.Minutes()))
+			"it waits for up to %.0f minutes for one that is gone", len(v.crashesSinceProgress()), repairWait.Minutes()))
 	}
 
 	// The nodes are visited from the oldest to the newest, so that a machine's newer errors replace its older ones.

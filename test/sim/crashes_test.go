@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"carillon/cluster/ledger"
+	"carillon/internal/testtool"
 )
 
 // killUntilEnd kills the nodes of job "a" for which crashes returns true, until the job has ended.
@@ -62,6 +63,35 @@ func TestOneBadMachineFailsNoJob(t *testing.T) {
 		w.after(2*time.Minute, func() { w.addMachine() })
 
 		w.killUntilEnd(time.Hour, func(n *nodeProcess) bool { return n.machine == bad && w.isMember(bad) })
+	})
+}
+
+func TestAnEarlierPreemptionDoesNotKeepACrashingJobAlive(t *testing.T) {
+	inTeam(t, usual, 0, func(w *world) {
+		w.train(long, 3, "save_steps: 5\n", 7)[0].notice(time.Minute)
+		w.awaitStep(20)
+
+		w.judge.excuse("a", errKilled.Error())
+		end := w.killUntilEnd(5*time.Minute, func(n *nodeProcess) bool { return n.lastHeartbeat().Step >= 22 })
+		if !strings.Contains(end.Error, errKilled.Error()) {
+			w.errorf("it has ended with %+v", end)
+		}
+	})
+}
+
+func TestAJobFailsIfNoReplacementComes(t *testing.T) {
+	testtool.Long(t)
+	inTeam(t, usual, 0, func(w *world) {
+		good := w.train(long, 1, "save_steps: 5\n", 7)[0]
+		bad := w.addMachine()
+		good.notice(time.Minute)
+		lost := time.Now()
+
+		w.judge.excuse("a", errKilled.Error())
+		end := w.killUntilEnd(70*time.Minute, func(n *nodeProcess) bool { return n.machine == bad && w.isMember(bad) })
+		if waited := time.Since(lost); waited < time.Hour || !strings.Contains(end.Error, errKilled.Error()) {
+			w.errorf("it has ended after %v with %+v", waited, end)
+		}
 	})
 }
 
