@@ -62,15 +62,15 @@ func repeatedAnswers(rows []shardRow) float64 {
 	found := map[[4]int32]occurrences{}
 	answer := 0
 
-	// A copy of an example makes memorizing only easier, so it does not count as another answer.
-	isCopy := map[string]bool{}
+	// A duplicate of an example makes memorizing only easier, so it does not count as another answer.
+	seen := map[string]bool{}
 
 	for _, row := range rows {
 		key := fmt.Sprint(row.Tokens)
-		if isCopy[key] || row.Validation {
+		if seen[key] || row.Validation {
 			continue
 		}
-		isCopy[key] = true
+		seen[key] = true
 
 		gram := padding
 		for _, label := range row.Labels {

@@ -24,7 +24,7 @@ func (c *Client) Revoke(ctx context.Context, name string, force bool) (held []jo
 		return nil, err
 	}
 
-	known, err := c.knownCertificates(ctx)
+	known, err := c.knownCredentials(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -49,8 +49,8 @@ func (c *Client) Revoke(ctx context.Context, name string, force bool) (held []jo
 	return held, nil
 }
 
-// knownCertificates returns the names that the cluster has a record of, sorted. The CA keeps no list of those that it has issued.
-func (c *Client) knownCertificates(ctx context.Context) ([]string, error) {
+// knownCredentials returns the names that the cluster has a record of, sorted. The CA keeps no list of those that it has issued.
+func (c *Client) knownCredentials(ctx context.Context) ([]string, error) {
 	cluster, err := c.Cluster(ctx)
 	if err != nil {
 		return nil, err

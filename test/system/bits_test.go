@@ -14,6 +14,7 @@ import (
 
 	"carillon"
 	"carillon/internal/testtool"
+	"carillon/internal/timeouts"
 	"carillon/job"
 )
 
@@ -145,7 +146,7 @@ func TestSameBitsAfterTheMachineSleeps(t *testing.T) {
 			for _, pid := range r.processes(t) {
 				send(t, pid, syscall.SIGSTOP)
 			}
-			time.Sleep(5 * time.Second)
+			time.Sleep(timeouts.Network + 2*time.Second)
 			for _, pid := range r.processes(t) {
 				send(t, pid, syscall.SIGCONT)
 			}

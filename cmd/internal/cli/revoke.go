@@ -3,11 +3,15 @@ package cli
 import (
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"carillon/cluster/api"
 	"carillon/cluster/client"
 )
+
+const tokenRevoked = "revoked the token; the machines that have joined with it stay"
 
 func revokeCommand() *cobra.Command {
 	var tokenFile string
@@ -17,12 +21,16 @@ func revokeCommand() *cobra.Command {
 are closed, and no certificate with that name is accepted any more. To admit the machine
 again, give it another name. A user's open jobs are held. It needs an administrator's certificate.
 
-With --token-file, no machine can join with that token any more. Those that have joined stay.`, nil,
+With token/ID or --token-file, no machine can join with that token any more. Those that have
+joined stay.`, nil,
 		func(cmd *cobra.Command, c *client.Client, args []string) error {
 			if tokenFile == "" {
 				held, err := c.Revoke(cmd.Context(), args[0], force)
 				for _, id := range held {
 					fmt.Fprintln(cmd.OutOrStdout(), "held job", id)
+				}
+				if strings.HasPrefix(args[0], api.TokenPrefix) {
+					return printDone(cmd, err, tokenRevoked)
 				}
 				return printDone(cmd, err, "revoked %s, and closed its connections", args[0])
 			}
@@ -32,7 +40,7 @@ With --token-file, no machine can join with that token any more. Those that have
 				return err
 			}
 			err = c.RevokeToken(cmd.Context(), string(token), force)
-			return printDone(cmd, err, "revoked the token; the machines that have joined with it stay")
+			return printDone(cmd, err, tokenRevoked)
 		})
 
 	cmd.Example = `  carillon cluster revoke user/bob
