@@ -299,3 +299,30 @@ func TestADeadLeaderIsReplacedBeforeTheTimeout(t *testing.T) {
 	}
 	leader(t, ls)
 }
+
+func TestAVoteReachesAVoterThatHasRestarted(t *testing.T) {
+	t.Parallel()
+	ps := peers(t, 3)
+	dir := t.TempDir()
+	ls := voters(t, ps, dir)
+	first := leader(t, ls)
+	candidate := ls[(first+1)%3]
+	voter := ps[(first+2)%3]
+
+	ask := func() {
+		request := &raft.RequestPreVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+		reply := &raft.RequestPreVoteResponse{}
+		if err := candidate.transport.RequestPreVote(raft.ServerID(voter.ID), raft.ServerAddress(voter.Addr), request, reply); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	ask()
+	ls[(first+2)%3].Close()
+	restarted, err := Open(Config{ID: voter.ID, Peers: ps, Dir: filepath.Join(dir, voter.ID), Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer restarted.Close()
+	ask()
+}
