@@ -163,3 +163,15 @@ func TestMetricsAreBehindWhileANodeHasMore(t *testing.T) {
 		}
 	})
 }
+
+func TestALostRecordIsNotBlamedOnTheDisk(t *testing.T) {
+	w := metricsWorker{jobState: &jobState{records: newRecords()}}
+	w.memory.unwritten.since = start.Add(-gapTimeout)
+	w.records.pending[151] = train.Record{}
+
+	w.dueRecords(start)
+	end := start.Add(gapTimeout)
+	if due := w.dueRecords(end); len(due) != 1 || w.memory.unwritten.duration(end) >= metricsTimeout {
+		t.Errorf("%d records are due, after %v", len(due), w.memory.unwritten.duration(end))
+	}
+}

@@ -186,7 +186,7 @@ func (w metricsWorker) run(path string) {
 		var due []train.Record
 		var eval checkpoint.Eval
 		w.l.locked(func() {
-			due = w.records.next(time.Now())
+			due = w.dueRecords(time.Now())
 			eval = w.records.eval
 		})
 
@@ -196,6 +196,19 @@ func (w metricsWorker) run(path string) {
 		}
 		w.l.locked(func() { w.records.evalAdded = eval.Step })
 	}
+}
+
+// dueRecords returns the records to write now. The wait for a missing record gets its full time before the disk is blamed, however
+// long the file has been behind for another reason. l.mu is held.
+func (w metricsWorker) dueRecords(now time.Time) []train.Record {
+	hadGap := !w.records.gapSince.IsZero()
+	due := w.records.next(now)
+
+	_, hasFailed := w.errors[topicMetrics]
+	if !hadGap && !w.records.gapSince.IsZero() && !hasFailed {
+		w.memory.unwritten = lasting{since: now}
+	}
+	return due
 }
 
 // note records the result of a write to metrics.jsonl. written is the newest step in the file.
