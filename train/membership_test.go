@@ -161,3 +161,16 @@ func TestAReleasedNodeStopsWaitingForItsSum(t *testing.T) {
 		t.Errorf("the node is done: %t, and reports a failure: %t; want only the first", over, status.Failed)
 	}
 }
+
+// The other members may still wait for the leaver in that all-reduce, and only the leader can end their wait.
+func TestALeaverKeepsReportingItsFailure(t *testing.T) {
+	base := roster.Roster{Number: job.RosterNumber{Incarnation: 1, Count: 1}, Members: []roster.Member{{ID: "a"}}}
+
+	for kind, want := range map[roster.Kind]bool{roster.Planned: true, roster.Forced: false} {
+		m := &membership{self: "a", current: base, attempt: attempt{failed: true}}
+		m.standBy(roster.Roster{Number: job.RosterNumber{Incarnation: 1, Count: 2}, Base: base.Number, Kind: kind})
+		if m.attempt.failed != want {
+			t.Errorf("after a %v roster, the failure is reported: %t", kind, m.attempt.failed)
+		}
+	}
+}

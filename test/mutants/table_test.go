@@ -39,7 +39,7 @@ var mutants = []mutant{
 		[]string{"test/sim TestMemberThatMissedAForcedRosterJoinsAgain"}},
 	{"v7-a-planned-roster-names-its-base", "a leaver does not report its failed all-reduce", "train/membership.go",
 		"leaves && m.attempt.failed", "leaves && false",
-		[]string{"test/sim TestSumFailsOnlyOnTheLeaver"}},
+		[]string{"train TestALeaverKeepsReportingItsFailure"}},
 	{"v8-a-later-handshake-wins", "a later handshake does not end the all-reduce", "train/membership.go",
 		"case m.attempt.synchronized && m.isAhead(h):", "case false:",
 		[]string{"train TestLaterHigherHandshakeWins"}},

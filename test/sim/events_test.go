@@ -314,6 +314,7 @@ func bothWays(a, b string) []nettest.Way {
 
 // breakNetwork injects a network fault for a random time.
 func (l *life) breakNetwork(f nettest.Fault, ways ...nettest.Way) {
+	l.judge.locked(func() { l.judge.linkBrokeAt = time.Now() })
 	l.endLater(l.net.Break(f, ways...))
 }
 

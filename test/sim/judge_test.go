@@ -41,6 +41,7 @@ type judge struct {
 	quarantined map[string]bool               // names of the quarantined machines
 	shares      shares
 	progressAt  map[job.ID]time.Time // when each job last made a step or changed its phase
+	linkBrokeAt time.Time            // when the newest random fault of the network began
 	ends        map[string]int       // number of ended jobs, by excuse or "complete"
 }
 

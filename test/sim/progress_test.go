@@ -14,7 +14,7 @@ import (
 
 const (
 	// maxPause is how long a job may make no step while enough healthy nodes reach each other. The judge adds
-	// progress.slowest to it.
+	// progress.slowest to it. It counts from the newest fault of the network, because finding a broken link takes two timeouts.
 	maxPause = 30 * time.Second
 
 	// maxJoinTime is how long a healthy node may stay out of the roster without a reason. The judge adds
@@ -53,7 +53,7 @@ func (j *judge) checkProgress(p *progress, current *ledger.Job) {
 	// A hung node excuses any delay here. TestHungDevice limits that delay.
 	isHung := slices.ContainsFunc(w.liveNodes(), (*nodeProcess).isHung)
 
-	j.locked(func() { p.idleSince = later(p.idleSince, j.progressAt[current.ID]) })
+	j.locked(func() { p.idleSince = later(p.idleSince, later(j.progressAt[current.ID], j.linkBrokeAt)) })
 	if len(nodes) == 0 || isHung || !w.canTrain(current, spec, nodes) {
 		p.idleSince = now
 	}
@@ -124,7 +124,7 @@ func (w *world) mayWaitForStore(j *ledger.Job, spec job.Spec) bool {
 	mustRollBack := slices.ContainsFunc(w.liveNodes(), func(n *nodeProcess) bool {
 		return n.job == j.ID && n.lastHeartbeat().ErrorCode == errcode.WrongResults
 	})
-	mustLoad := len(members) == 0 || step < j.SavedStep()
+	mustLoad := step == 0 || step < j.SavedStep() // At step 0, a node looks for a checkpoint.
 	mustSave := spec.LoadBestModelAtEnd || step == j.Info.Steps
 
 	// A large state is stored in place, so the next update waits for the upload, unless the store is down.

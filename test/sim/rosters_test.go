@@ -57,8 +57,8 @@ func TestLeaverGoesWithoutLosingAStep(t *testing.T) {
 	})
 }
 
-// Only the leaver knows that it cannot connect. The others must not wait for it until their timeout.
-func TestSumFailsOnlyOnTheLeaver(t *testing.T) {
+// A member leaves although it can open no new connection to another.
+func TestALeaverBehindAFirewall(t *testing.T) {
 	scenario(t, withSpares, func(w *world) {
 		m := w.train(long, 2, "", 3)
 		joiner := w.addMachine()
