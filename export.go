@@ -145,7 +145,12 @@ func Export(ctx context.Context, env Env, name string, o ExportOptions) (ExportR
 	if note := report.PooledNote(exported.Dir); note != "" {
 		env.Note(note)
 	}
-	return exported, nil
+
+	notes, err := report.InputNotes(exported.Dir)
+	for _, note := range notes {
+		env.Note("in other programs, " + note)
+	}
+	return exported, err
 }
 
 // exporter is an export in progress.

@@ -17,7 +17,7 @@ func countAnswer(r *Report, x schema.Example, tokenized tokenizedExample) {
 		r.LongestAnswer = max(r.LongestAnswer, longestAnswer(row.Labels))
 	}
 
-	if !x.Validation && hasEmptyAnswer(x) {
+	if !x.Validation && hasEmptyAnswer(x) && !x.IsUnanswerable() {
 		r.EmptyCompletions++
 	}
 }

@@ -8,10 +8,10 @@ import (
 	"math"
 	"strings"
 
+	"golang.org/x/text/unicode/norm"
+
 	"carillon/data/chat"
 	"carillon/data/schema"
-
-	"golang.org/x/text/unicode/norm"
 )
 
 // contentHash is a truncated SHA-256 of an example, or of a part of it. Two hashes collide with a probability of 2^-128.

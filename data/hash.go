@@ -39,6 +39,10 @@ func appendExample(b []byte, x *schema.Example) []byte {
 	}
 	b = appendLists(b, x)
 
+	for _, reference := range x.References {
+		b = append(b, "\xffreference"...)
+		b = appendText(b, reference)
+	}
 	if x.GraderColumns != "" {
 		b = append(b, "\xffgraded"...)
 		b = appendText(b, x.GraderColumns)

@@ -2,6 +2,7 @@ package data
 
 import (
 	"slices"
+	"strings"
 
 	"carillon/data/schema"
 	"carillon/job"
@@ -33,7 +34,19 @@ func (c *Corpus) inputFormat() job.InputFormat {
 	if f.IsChat() {
 		f.System = c.examples.commonSystem()
 	}
+	if f.Template == job.AlpacaPrompt && d.FieldSystem != "" {
+		f.System = c.examples.commonValue(d.FieldSystem)
+	}
 	return f
+}
+
+// commonValue returns the text that all records have in a field, or "" if they differ.
+func (s exampleSet) commonValue(field string) string {
+	text, _ := s[0].Record.Fields[field].(string)
+	if !s.all(func(x schema.Example) bool { return x.Record.Fields[field] == text }) {
+		return ""
+	}
+	return text
 }
 
 // template returns the prompt style that all examples share, such as job.ChatPrompt, or "" if they share none. Plain texts
@@ -69,4 +82,12 @@ func systemMessage(x schema.Example) string {
 		return ""
 	}
 	return x.Messages[0].Content
+}
+
+// LacksTaskPrefix reports whether a model lists task prefixes, but the format has no source_prefix, and no prompt begins with one.
+func LacksTaskPrefix(prefixes []string, f job.InputFormat, examples []schema.Example) bool {
+	hasPrefix := func(x schema.Example) bool {
+		return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(x.Prompt, strings.TrimSpace(prefix)) })
+	}
+	return len(prefixes) > 0 && f.SourcePrefix == "" && !slices.ContainsFunc(examples, hasPrefix)
 }

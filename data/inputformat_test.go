@@ -87,7 +87,11 @@ func TestPromptIsThatOfTheTraining(t *testing.T) {
 				t.Errorf("prompt %q, want %q", got, want)
 			}
 
-			got := said(chat.WithSystem(format.System, conversation))
+			if format.IsChat() {
+				conversation = chat.WithSystem(format.System, conversation)
+			}
+
+			got := said(conversation)
 			want := said(x.Messages[:max(0, len(x.Messages)-1)])
 			if !reflect.DeepEqual(got, want) {
 				t.Errorf("conversation %q, want %q", got, want)

@@ -3,10 +3,8 @@ package data
 import (
 	"cmp"
 	"fmt"
-	"slices"
 
 	"carillon/data/chat"
-	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
@@ -25,18 +23,12 @@ func KindAtStart(base tasks.Base, r recipe.Recipe, learned job.InputFormat) task
 		return base
 	case r.Spec().ChatTemplate != "", learned.IsChat():
 		return tasks.ChatModel
-	case hasTextPrompts(learned):
+	case learned.HasTextPrompts():
 		return tasks.Decoder
 	case learned.ChatTemplate != "":
 		return tasks.ChatModel
 	}
 	return base
-}
-
-// hasTextPrompts reports whether a format has prompts, but no chat template. It is false for plain text, which has no prompts.
-func hasTextPrompts(f job.InputFormat) bool {
-	types := []string{schema.TypePromptCompletion, schema.TypeAlpaca, schema.TypeSeq2Seq, schema.TypePreference, schema.TypePrompt}
-	return !f.IsChat() && f.Dataset != nil && slices.Contains(types, f.Dataset.Type)
 }
 
 // FormatChanges returns a phrase for each difference between the prompt format that a model has learned and the one that
@@ -80,7 +72,7 @@ func describePrompts(f job.InputFormat) string {
 		return "messages in a chat template"
 	case f.Template == job.AlpacaPrompt:
 		return "instructions in Alpaca's template"
-	case hasTextPrompts(f):
+	case f.HasTextPrompts():
 		return "texts without a chat template"
 	}
 	return ""

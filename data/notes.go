@@ -39,6 +39,7 @@ func (r Report) incomplete() (n, all int) {
 type tally struct {
 	files           []records.Record // the first record of each file
 	firstIncomplete string           // error of the first record with a missing value
+	withReferences  int              // records with several acceptable answers
 	withoutLabels   int              // multi-label records that lack the labels field
 
 	otherForms int    // numbers written with a unit, a decimal comma or thousands separators
@@ -127,6 +128,7 @@ func (c *collector) finish() error {
 	notes := append(records.Notes(c.files),
 		countedIfAny(len(s.Incomplete), "record", "with a missing value left out; the first: "+c.firstIncomplete),
 		countedIfAny(c.withoutLabels, "record", fmt.Sprintf("without the field %q read as having no labels", c.schema.Label())),
+		countedIfAny(c.withReferences, "record", "with several answers: training uses the first, and scoring the best match"),
 		countedIfAny(c.otherForms, "number", form+"; the first: "+c.firstForm),
 	)
 	s.Notes = slices.DeleteFunc(notes, func(note string) bool { return note == "" })

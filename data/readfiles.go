@@ -186,6 +186,9 @@ func (c *collector) addExample(r records.Record) error {
 		}
 	}
 
+	if len(x.References) > 1 {
+		c.withReferences++
+	}
 	c.seeNumber(x, c.schema.Label())
 	c.seeLabels(x, c.schema.Label())
 	c.examples = append(c.examples, spillExample(&c.texts, x))

@@ -67,23 +67,6 @@ func (c *Corpus) leaksValidation() func(schema.Example) bool {
 	}
 }
 
-// CountTrained returns how many of the given examples share their input with a training or replayed example.
-func (c *Corpus) CountTrained(examples []schema.Example) (n int) {
-	trained := map[contentHash]bool{}
-	for x := range c.withReplayed {
-		if !x.Validation {
-			trained[inputOf(x)] = true
-		}
-	}
-
-	for _, x := range examples {
-		if trained[inputOf(x)] {
-			n++
-		}
-	}
-	return n
-}
-
 // setReplayedAside moves the replayed examples from c.examples to c.replayed, so that they do not affect the validation
 // split, the input format or the automatic settings.
 func (c *Corpus) setReplayedAside(keys job.Data) {

@@ -104,6 +104,10 @@ func newSplitter(examples []schema.Example, size float64) (*splitter, error) {
 	if size < 1 {
 		s.target = int(math.Ceil(size * float64(len(examples))))
 	}
+	if len(examples) == 1 && examples[0].Type == schema.TypeText {
+		return nil, fmt.Errorf("val_set_size %v: the text is too short to be divided, or has no line breaks: "+
+			"move a part of it to another file, and name that in test_datasets", size)
+	}
 	if size < 0 || math.IsNaN(size) || s.target >= len(examples) {
 		return nil, fmt.Errorf("val_set_size %v of %s: expected a fraction below 1 or a number of examples, with some left to train on",
 			size, plural(len(examples), "example"))

@@ -2,20 +2,23 @@ package data
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
 
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
+	"carillon/metrics"
 	"carillon/shard"
 )
 
-// In token classification, the first token of each word has a loss. A long text is split between words into several rows.
+// In token classification, the first token of each pre-token (schema.PreTokenize) has a loss. A long text is split into several rows.
 func init() {
 	addEncoder(tasks.TokenCls, encoder{
 		types:    []string{schema.TypeTokenCls},
-		prepare:  prepareLabelLists,
+		prepare:  prepareTags,
 		encode:   encodeWords,
 		count:    countWords,
 		preview:  previewWords,
@@ -23,12 +26,51 @@ func init() {
 	})
 }
 
+// prepareTags finds the labels. Unless the recipe lists them, it adds those that only pre-tokens need: if every date in the data is
+// one word, such as 14/03/2021, the data has no I-DATE.
+func prepareTags(c *Corpus, settings taskSettings, facts *recipe.Data) error {
+	if err := prepareLabelLists(c, settings, facts); err != nil {
+		return err
+	}
+	if len(settings.Labels) > 0 {
+		return nil
+	}
+
+	added := map[string]bool{}
+	for x := range c.withReplayed {
+		for i, preTokens := range schema.PreTokenize(x.Words) {
+			if len(preTokens) == 1 {
+				continue
+			}
+			if inside := metrics.InsideTag(x.Labels[i], facts.Labels); !slices.Contains(facts.Labels, inside) {
+				added[inside] = true
+			}
+		}
+	}
+
+	facts.Labels = append(facts.Labels, sortedLabels(added)...)
+	return nil
+}
+
 func encodeWords(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
-	classes, err := t.classIDs(x.From, x.Labels...)
+	classes, err := t.classIDs(x.From, x.PreTokenTags(t.settings.Labels)...)
 	if err != nil {
 		return tokenizedExample{}, err
 	}
-	return tokenizedExample{rows: t.wordRows(x.Words, classes, t.settings.SequenceLen)}, nil
+
+	// The validation loss is that of the dataset's own words, as in package eval.
+	byWord := schema.PreTokenize(x.Words)
+	if x.Validation {
+		rest := classes
+		for _, preTokens := range byWord {
+			copy(rest[1:], ignored(len(preTokens)-1))
+			rest = rest[len(preTokens):]
+		}
+	}
+
+	rows := t.wordRows(slices.Concat(byWord...), classes, t.settings.SequenceLen)
+	rows = slices.DeleteFunc(rows, func(row shard.Example) bool { return WordStarts(row) == nil })
+	return tokenizedExample{rows: rows}, nil
 }
 
 // wordRows tokenizes the words into rows of at most limit tokens, breaking only between words. Only the first token of a
@@ -83,7 +125,7 @@ func ignored(n int) []int32 { return slices.Repeat([]int32{shard.Ignore}, n) }
 func TokenizeWords(tok *tokenizer.Tokenizer, limit int, inputs []schema.Input) (rows [][]shard.Example, err error) {
 	t := &exampleTokenizer{tok: tok, single: specialTokensOfText(tok)}
 	for _, in := range inputs {
-		words := in.WordsOrSplit()
+		words := in.PreTokens()
 		rows = append(rows, t.wordRows(words, make([]int32, len(words)), limit))
 	}
 	return rows, tok.Err()
@@ -140,5 +182,19 @@ func describeWords(r Report) description {
 	if !hasNames {
 		d.warn("the labels are numbers, so entities cannot be found or scored: name them in their order, as in labels: [O, B-PER, I-PER]")
 	}
+
+	var otherPrefixes []string
+	for _, l := range r.Labels {
+		if hasPrefix.MatchString(l.Name) && !metrics.IsEntityTag(l.Name) {
+			otherPrefixes = append(otherPrefixes, l.Name)
+		}
+	}
+	if otherPrefixes != nil {
+		d.warn("the labels %s have no known prefix, so each is a type of its own: expected B-, I-, M-, E-, S-, L- or U-",
+			quoteNames(otherPrefixes))
+	}
 	return d
 }
+
+// hasPrefix matches a label that begins like the tag of an entity, such as B_PER or X-PER.
+var hasPrefix = regexp.MustCompile(`^[A-Za-z][-_]\S+$`)

@@ -92,6 +92,9 @@ func copyInput(o *Outcome) (baselineOutput, bool) {
 	return baselineOutput{prediction: p}, o.Answered
 }
 
+// noAnswer is the baseline that takes every question for unanswerable.
+func noAnswer(o *Outcome) (baselineOutput, bool) { return baselineOutput{}, o.Answered }
+
 // sentenceEnd matches up to the end of a sentence. A leading number, as in "4.1. The", is not a sentence.
 var sentenceEnd = regexp.MustCompile(`\pL.*?(?:[.!?]["')”’]*\s|[。！？])`)
 

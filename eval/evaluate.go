@@ -17,10 +17,12 @@ import (
 	"math"
 	"slices"
 
+	"carillon/data"
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/model"
 	"carillon/predict"
 	"carillon/run"
 	"carillon/shard"
@@ -95,6 +97,10 @@ func EvaluateData(ctx context.Context, m *predict.Model, d *Data, o Options) (*R
 		Unlabeled:  d.unlabeled,
 		atStepZero: m.AtStepZero,
 	}
+	if m.Task == tasks.Seq2SeqLM {
+		r.lacksPrefix = data.LacksTaskPrefix(model.TaskPrefixes(m.Dir), m.Input, d.Examples)
+	}
+
 	if err := scorerOf(m.Task).measure(ctx, subject{Model: m, data: d}, r, o); err != nil {
 		return r, err
 	}

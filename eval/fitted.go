@@ -210,7 +210,7 @@ func (b Baselines) addLinear(
 	return b.add(ctx, kind, predict.NewLinear(b.Model, kind.Name(), features, classifier))
 }
 
-// labelsOf returns the labels of each example, or of each word for token classification.
+// labelsOf returns the labels of each example, or of each pre-token for token classification.
 // As in a shard, a class is encoded as its index, and a regression target as the bits of a float32.
 func (b Baselines) labelsOf(examples []schema.Example) (rows [][]int32) {
 	classes := func(names ...string) (ids []int32) {
@@ -227,7 +227,7 @@ func (b Baselines) labelsOf(examples []schema.Example) (rows [][]int32) {
 		case tasks.ClassSet:
 			rows = append(rows, classes(x.Labels...))
 		case tasks.TokenClasses:
-			rows = slices.AppendSeq(rows, slices.Chunk(classes(x.Labels...), 1))
+			rows = slices.AppendSeq(rows, slices.Chunk(classes(x.PreTokenTags(b.Model.Labels)...), 1))
 		case tasks.Number:
 			rows = append(rows, []int32{int32(math.Float32bits(float32(x.Value)))})
 		case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens, tasks.Vector: // TrainingSample is empty for these outputs.

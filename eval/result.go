@@ -82,6 +82,7 @@ type Result struct {
 	start           *Result                      // the result of the init_from model, for a task without labels
 	fittedTo        map[metrics.BaselineKind]int // the number of training examples of each linear baseline
 	atStepZero      bool                         // whether the model has its run's initial weights
+	lacksPrefix     bool                         // whether the model lists task prefixes, and has been given none
 	predictionsOnly bool                         // whether Scores ignores losses and probabilities
 }
 

@@ -4,6 +4,7 @@ import (
 	"math"
 	"testing"
 
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/predict"
@@ -45,5 +46,16 @@ func TestClassesThatDifferByCaseStayApart(t *testing.T) {
 	}}
 	if got := r.Scores().Values["accuracy"]; got != 1 {
 		t.Errorf("accuracy %v; expected 1", got)
+	}
+}
+
+func TestAnEntityThatEndsInsideAWordIsWrongByCharacters(t *testing.T) {
+	r := &Result{Outcomes: []Outcome{{
+		Example:    schema.Example{Words: []string{"Zoë", "pays", "$4,310"}},
+		labels:     []string{"B-PER", "O", "B-SUM"},
+		Prediction: predict.Prediction{Entities: []predict.Entity{{Type: "PER", End: 3}, {Type: "SUM", Start: 9, End: 11}}},
+	}}}
+	if got := charSpanF1(r); got != 0.5 {
+		t.Errorf("F1 %v; expected 0.5", got)
 	}
 }

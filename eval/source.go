@@ -16,6 +16,7 @@ import (
 	"carillon/job/recipe"
 	"carillon/predict"
 	"carillon/run"
+	"carillon/run/lineage"
 )
 
 // Source provides the records that models are evaluated on: a data file, or the validation set of a run or a recipe.
@@ -81,6 +82,12 @@ func (s *Source) setRecipe(written recipe.Recipe) error {
 		return err
 	}
 
+	if s.run == nil {
+		if changed, _, err = lineage.Inherit(changed); err != nil {
+			return job.BadInput(err)
+		}
+	}
+
 	s.recipe = &changed
 	return nil
 }
@@ -88,7 +95,6 @@ func (s *Source) setRecipe(written recipe.Recipe) error {
 // openModels opens the models to evaluate. If the source is a run, the model that it has trained is appended. If the
 // source is a recipe, the default is the model that the recipe starts from.
 func (s *Source) openModels(ctx context.Context, o predict.OpenOptions, models []predict.NamedModel) ([]*predict.Model, error) {
-	s.warnOfLeaks(models)
 	if s.recipe == nil && len(models) == 0 {
 		return nil, job.BadInput(s.noModelError())
 	}
@@ -123,27 +129,20 @@ func (s *Source) noModelError() error {
 	return fmt.Errorf("%s is not a run or a recipe, and %w", s.path, ErrNoModel)
 }
 
-// warnOfLeaks warns about each model that may have been trained on the source's records.
-func (s *Source) warnOfLeaks(models []predict.NamedModel) {
-	for _, m := range models {
-		r := run.Around(m.Path)
-		if r == nil {
-			continue
-		}
-
-		switch {
-		case s.recipe == nil && r.TrainedOn(s.path):
-			s.env.Emit(run.Warning{Text: fmt.Sprintf(
-				"%s was trained on %s, so these scores are optimistic; omit the file to use the run's validation set", m.Path, s.path)})
-		case s.run != nil && r.ExamplesSHA256 != s.run.ExamplesSHA256:
-			s.env.Emit(run.Warning{Text: fmt.Sprintf(
-				"%s had another validation set, so it may have been trained on that of %s", m.Path, s.path)})
-		}
+// Read reads the records as a model needs them, and warns if the model was trained on any.
+func (s *Source) Read(ctx context.Context, m *predict.Model) (*Data, error) {
+	d, err := s.read(ctx, m)
+	if err != nil {
+		return nil, err
 	}
+
+	for _, text := range lineage.Leaks(ctx, s.env, m.Dir, d.Examples) {
+		s.env.Emit(run.Warning{Text: text})
+	}
+	return d, nil
 }
 
-// Read reads the records as a model needs them.
-func (s *Source) Read(ctx context.Context, m *predict.Model) (*Data, error) {
+func (s *Source) read(ctx context.Context, m *predict.Model) (*Data, error) {
 	switch {
 	case s.recipe == nil && s.LabelsOptional:
 		return ReadLabeledOrNot(ctx, m, job.Dataset{Path: s.path}, s.changes...)

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"gonum.org/v1/gonum/floats"
 
@@ -64,7 +65,36 @@ func (wordScorer) constant(r *Result) trivial {
 	}
 }
 
-func (t wordScorer) score(r *Result, s *metrics.Scores) { t.scorePredictions(r, s) }
+func (t wordScorer) score(r *Result, s *metrics.Scores) {
+	t.scorePredictions(r, s)
+	if metrics.MarkEntities(r.Labels) {
+		s.Values.Set(metrics.CharSpanF1, charSpanF1(r))
+	}
+}
+
+// charSpanF1 scores the predicted entities by their characters. Unlike seqeval, it notices an entity that ends inside a word.
+func charSpanF1(r *Result) float64 {
+	outcomes := r.measured()
+	truth := make([][]metrics.Span, len(outcomes))
+	predicted := make([][]metrics.Span, len(outcomes))
+
+	for i, o := range outcomes {
+		starts := []int{0} // The text has a space after each word.
+		for k, word := range o.Example.Words {
+			starts = append(starts, starts[k]+utf8.RuneCountInString(word)+1)
+		}
+
+		for _, s := range metrics.Entities(o.labels) {
+			truth[i] = append(truth[i], metrics.Span{Type: s.Type, From: starts[s.From], To: starts[s.To] - 1})
+		}
+		for _, e := range o.Prediction.Entities {
+			predicted[i] = append(predicted[i], metrics.Span{Type: e.Type, From: e.Start, To: e.End})
+		}
+	}
+
+	_, tallies := metrics.TallySpans(truth, predicted)
+	return tallies.Sum().Score().F1
+}
 
 func (wordScorer) scorePredictions(r *Result, s *metrics.Scores) {
 	var truth, predicted [][]metrics.Span

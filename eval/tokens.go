@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"slices"
 	"strings"
 
 	"carillon/internal/tokenizer"
@@ -44,6 +45,7 @@ func (tokenScorer) scorePredictions(r *Result, s *metrics.Scores) {
 			_, _, reference, _ := o.Example.Question()
 			reference = strings.TrimSuffix(strings.TrimSpace(reference), o.ending)
 			references[i] = append(references[i], job.WithoutReasoning(reference))
+			references[i] = append(references[i], o.Example.References...)
 		}
 
 		if first.Prediction.AnswerTruncated {
@@ -54,7 +56,23 @@ func (tokenScorer) scorePredictions(r *Result, s *metrics.Scores) {
 	s.Answers = len(answers)
 	if s.Answers > 0 {
 		maps.Copy(s.Values, metrics.OfTexts(answers, references))
+		maps.Copy(s.Values, questionScores(r))
 	}
+}
+
+// questionScores returns SQuAD's metrics if all answered records list their references, and otherwise nil.
+func questionScores(r *Result) metrics.Values {
+	var answers []string
+	var references [][]string
+	for _, o := range slices.Concat(r.Answered()...) {
+		if o.Example.References == nil {
+			return nil
+		}
+
+		answers = append(answers, job.WithoutReasoning(o.Prediction.Answer))
+		references = append(references, o.Example.References)
+	}
+	return metrics.OfQuestions(answers, references)
 }
 
 // evaluateAnswers generates answers to the first o.Answers distinct prompts, and stores them in the outcomes. It
@@ -111,10 +129,10 @@ func evaluateAnswers(ctx context.Context, m *predict.Model, r *Result, o Options
 	return nil
 }
 
-// specialEnding returns the special token that a text ends with, or "".
+// specialEnding returns the stop token that a text ends with, or "".
 func specialEnding(tok *tokenizer.Tokenizer, text string) string {
 	tokens := tok.Encode(strings.TrimSpace(text), nil)
-	if n := len(tokens); n > 0 && tok.IsSpecial(tokens[n-1]) {
+	if n := len(tokens); n > 0 && slices.Contains(tok.StopTokens(), tokens[n-1]) {
 		return tok.Token(tokens[n-1])
 	}
 	return ""

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"carillon/data/schema"
 	"carillon/metrics"
 )
 
@@ -36,7 +37,8 @@ func comparisons(r *Result, s metrics.Scores) (all []metrics.Comparison) {
 			c.Kind = kind
 			c.Name = name
 			c.FittedTo = r.fittedTo[kind]
-			all = append(all, c)
+			c.LacksPrefix = kind == metrics.Untuned && theirs.lacksPrefix
+			all = append(all, c.Decided())
 		}
 	}
 	addBaseline := func(kind metrics.BaselineKind, name string, b baseline) {
@@ -74,6 +76,9 @@ func comparisons(r *Result, s metrics.Scores) (all []metrics.Comparison) {
 	if s.FirstSentence != nil {
 		addBaseline(metrics.FirstSentence, metrics.FirstSentence.Name(), firstSentence)
 	}
+	if slices.ContainsFunc(r.examples(), schema.Example.IsUnanswerable) {
+		addBaseline(metrics.NoAnswer, metrics.NoAnswer.Name(), noAnswer)
+	}
 
 	slices.SortStableFunc(all, metrics.StrongestFirst)
 	return all
@@ -87,7 +92,12 @@ func compare(ours, theirs *Result, wanted string) (c metrics.Comparison, ok bool
 
 	// Fall back on the task's usual metric, and then on ROUGE-L. A language model's baseline, such as copying the
 	// prompt, may have answers but no loss, so the two can be compared only by their answers.
-	for _, key := range []string{wanted, metrics.Usual(ours.Task, ours.Labels).Key, metrics.RougeL} {
+	ofAnswers := metrics.RougeL
+	if slices.ContainsFunc(ours.examples(), schema.Example.IsUnanswerable) {
+		ofAnswers = metrics.TokenF1 // ROUGE gives a rightly empty answer no credit.
+	}
+
+	for _, key := range []string{wanted, metrics.Usual(ours.Task, ours.Labels).Key, ofAnswers} {
 		_, inOurs := ourScores[key]
 		_, inTheirs := theirScores[key]
 		if !inOurs || !inTheirs {
@@ -97,7 +107,7 @@ func compare(ours, theirs *Result, wanted string) (c metrics.Comparison, ok bool
 		c = metrics.Comparison{Metric: key, Model: ourScores[key], Baseline: theirScores[key]}
 		c.Groups = differingClusters(ours, theirs, metrics.Named(key))
 		c.Margin = ours.Margin(theirs, metrics.Named(key))
-		return c.Decided(), true
+		return c, true
 	}
 	return c, false
 }

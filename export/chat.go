@@ -13,6 +13,7 @@ import (
 	"carillon/internal/bounded"
 	"carillon/internal/hub"
 	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/model"
 )
 
@@ -54,6 +55,12 @@ func withoutChatTemplate(format job.InputFormat) job.InputFormat {
 	return format
 }
 
+// GetsPromptTemplate reports whether a full model's chat template is made from the prompts of its training, which had no such
+// template. Other programs would otherwise use that of the base model, or none.
+func GetsPromptTemplate(task tasks.Task, format job.InputFormat) bool {
+	return task.Output() == tasks.NextTokens && format.HasTextPrompts()
+}
+
 // writeModelTemplate writes chat_template.jinja for the full model in dir, which must already contain the tokenizer's
 // files. The recipe's chat_template_kwargs become the template's defaults.
 //
@@ -64,6 +71,14 @@ func writeModelTemplate(dir string, settings Settings) error {
 	kwargs := settings.Input.ChatTemplateKwargs
 	_, err := os.Stat(processorFile)
 	hasProcessorFile := err == nil
+
+	if GetsPromptTemplate(settings.TaskType, settings.Input) {
+		tok, err := model.OpenTokenizer(dir)
+		if err != nil {
+			return err
+		}
+		settings.Input.ChatTemplate = chat.ForTextPrompts(settings.Input, tok)
+	}
 
 	if err := writeChatTemplate(dir, settings); err != nil {
 		return err
@@ -89,9 +104,9 @@ func writeModelTemplate(dir string, settings Settings) error {
 }
 
 // copyNamedTemplates copies the base model's additional chat templates, such as the one for tools. It copies none if
-// the model was trained with the recipe's own template.
+// the model was trained with another template, or on prompts without one.
 func copyNamedTemplates(dir, baseDir string, settings Settings) error {
-	if settings.Input.ChatTemplate != "" {
+	if settings.Input.ChatTemplate != "" || GetsPromptTemplate(settings.TaskType, settings.Input) {
 		return nil
 	}
 

@@ -42,48 +42,54 @@ func GGUF(dir, weightType string) (path string, notes []string, err error) {
 	}
 
 	path = filepath.Join(dir, "model-"+weightType+".gguf")
-	if notes, err = gguf.Write(dir, path, gguf.Options{Weights: weightType, Chat: input.IsChat()}); err != nil {
+	options := gguf.Options{Weights: weightType, Chat: input.IsChat() || input.HasTextPrompts()}
+	if notes, err = gguf.Write(dir, path, options); err != nil {
 		return "", nil, err
 	}
 
-	text, err := modelfileOf(filepath.Base(path), tok, input.System)
+	text, omitted, err := modelfileOf(filepath.Base(path), tok, input.System)
 	if err != nil {
 		return "", nil, err
 	}
 	err = durable.WriteFile(filepath.Join(dir, Modelfile), []byte(text), 0o644)
-	return path, notes, err
+	return path, append(notes, omitted...), err
 }
 
 // modelfileOf returns the Modelfile (https://docs.ollama.com/modelfile) for a GGUF file: its default system message,
-// chat template and stop token.
-func modelfileOf(file string, tok *tokenizer.Tokenizer, systemMessage string) (string, error) {
-	text := "FROM ./" + file + "\n"
-	if systemMessage != "" && !strings.Contains(systemMessage, `"""`) { // A Modelfile cannot escape triple quotes.
+// chat template and stop token. The notes say which of these it cannot hold.
+func modelfileOf(file string, tok *tokenizer.Tokenizer, systemMessage string) (text string, notes []string, _ error) {
+	text = "FROM ./" + file + "\n"
+	if strings.Contains(systemMessage, `"""`) {
+		notes = append(notes, "a Modelfile cannot hold a system message with triple quotes: send it with each request to Ollama")
+	} else if systemMessage != "" {
 		text += fmt.Sprintf("SYSTEM \"\"\"%s\"\"\"\n", systemMessage)
 	}
 	if tok.ChatTemplate() == "" {
-		return text, nil
+		return text, notes, nil
 	}
 
 	t, err := chat.Open("", tok)
 	if err != nil {
-		return "", err
+		return "", nil, err
 	}
 
 	template, err := ollamaTemplate(t, tok)
 	if err != nil {
-		return "", err
+		return "", nil, err
 	}
 	if template == "" {
-		return text, nil
+		return text, append(notes, "the chat template cannot be translated for Ollama: add a TEMPLATE to the Modelfile"), nil
 	}
 
 	text += fmt.Sprintf("TEMPLATE \"\"\"%s\"\"\"\n", template)
 	if endOfTurn, ok := t.EndOfTurn(); ok {
 		text += fmt.Sprintf("PARAMETER stop %q\n", tok.Token(endOfTurn))
 	}
-	return text, nil
+	return text, notes, nil
 }
+
+// escapeMarkup protects the characters that could begin an action of a Go template, or end its string in a Modelfile.
+var escapeMarkup = strings.NewReplacer("{", `{{ "{" }}`, `"""`, `{{ "\x22\x22\x22" }}`)
 
 // ollamaTemplate translates a Jinja chat template to Ollama's Go template. It renders a conversation of placeholders,
 // and extracts the markup between them. It returns "" for a template that alters the text of the messages.
@@ -97,7 +103,7 @@ func ollamaTemplate(t *chat.Template, tok *tokenizer.Tokenizer) (string, error) 
 	render := func(messages ...chat.Message) (string, error) {
 		ids, err := t.Prompt(chat.Conversation{Messages: messages})
 		bos := tok.Decode(tok.AddSpecialTokens(nil, nil)) // Strip the start token, which llama.cpp adds itself.
-		return strings.TrimPrefix(tok.Decode(ids), bos), err
+		return escapeMarkup.Replace(strings.TrimPrefix(tok.Decode(ids), bos)), err
 	}
 
 	user := chat.Message{Role: "user", Content: question}

@@ -34,7 +34,7 @@ func TestModelfile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		file, err := modelfileOf("m.gguf", tok, "")
+		file, _, err := modelfileOf("m.gguf", tok, "")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -158,6 +158,12 @@ func (f InputFormat) IsChat() bool {
 	return f.Template == ChatPrompt || f.Template == InstructionPrompt
 }
 
+// HasTextPrompts reports whether a format has prompts, but no chat template. It is false for plain text, which has no prompts.
+func (f InputFormat) HasTextPrompts() bool {
+	types := []string{"prompt_completion", "alpaca", "seq2seq", "preference", "prompt"} // Exporters must not import package schema.
+	return !f.IsChat() && f.Dataset != nil && slices.Contains(types, f.Dataset.Type)
+}
+
 // Columns returns the columns that a new record must have, or nil if their names are unknown.
 func (f InputFormat) Columns() []string {
 	if t := f.ColumnTemplate(); t != "" {

@@ -233,7 +233,7 @@ type Tuning struct {
 	// IA3 configures method ia3.
 	IA3 *IA3 `json:"ia3,omitempty"`
 
-	// InitFrom is an adapter to continue training: a PEFT or AdapterHub directory, or a name on the Hugging Face Hub. It
+	// InitFrom is an adapter to continue training: a run, a PEFT or AdapterHub directory, or a name on the Hugging Face Hub. It
 	// must use the same Method. Unset keys of the method's section (such as `lora`) are taken from the adapter. Keys that
 	// you set must match its weights. Its head is reinitialized if the classes or the target scale differ.
 	InitFrom string `json:"init_from,omitempty"`

@@ -46,6 +46,34 @@ func (t Template) Fill(value func(column string) string) string {
 	})
 }
 
+// Literals returns the texts before, between and after the placeholders.
+func (t Template) Literals() []string {
+	const gap = "\x00"
+	return strings.Split(t.Fill(func(string) string { return gap }), gap)
+}
+
+// Matches reports whether a text is the template with its columns filled in, as "Review: good" is for "Review: {text}". It returns
+// false for a template of only placeholders and spaces, because a match would prove nothing.
+func (t Template) Matches(text string) bool {
+	parts := t.Literals()
+	if strings.TrimSpace(strings.Join(parts, "")) == "" {
+		return false
+	}
+
+	rest, ok := strings.CutPrefix(text, parts[0])
+	if !ok {
+		return false
+	}
+
+	last := len(parts) - 1
+	for i := 1; i < last; i++ {
+		if _, rest, ok = strings.Cut(rest, parts[i]); !ok {
+			return false
+		}
+	}
+	return strings.HasSuffix(rest, parts[last])
+}
+
 // isBrace reports whether a match of placeholder is a single or a doubled brace, and not a column.
 func isBrace(match string) bool { return len(match) <= 2 }
 

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"unicode"
 )
 
 // Span is an entity that covers the words [From, To) of a text.
@@ -16,6 +17,33 @@ type Span struct {
 // outside is the tag of a word that belongs to no entity.
 const outside = "O"
 
+// These are the prefixes of the tags in the schemes IOB, IOE, IOBES, BILOU and BMES.
+const (
+	tagPrefixes        = "BIMELSU"
+	continuingPrefixes = "IMEL" // The word may belong to the previous word's entity.
+	openPrefixes       = "BIM"  // The next word may belong to the same entity.
+)
+
+// IsEntityTag reports whether a label is O, or an entity's type with the prefix of a known scheme, such as B-PER or M-ORG.
+func IsEntityTag(label string) bool {
+	prefix, typ := splitTag(label)
+	return label == outside || (label == prefix+"-"+typ && !strings.ContainsFunc(typ, unicode.IsSpace))
+}
+
+// InsideTag returns the tag that continues an entity of the given tag: I-PER for B-PER, or M-PER if labels use the scheme BMES. A tag
+// without a prefix, such as O or NOUN, continues itself. The result need not be one of labels.
+func InsideTag(tag string, labels []string) string {
+	if _, typ := splitTag(tag); typ == tag || !MarkEntities(labels) {
+		return tag
+	}
+
+	isMiddle := func(label string) bool { return label == "M" || strings.HasPrefix(label, "M-") }
+	if slices.ContainsFunc(labels, isMiddle) {
+		return "M" + tag[1:]
+	}
+	return "I" + tag[1:]
+}
+
 // MarkEntities reports whether a model's labels are tags of entities, such as O and B-PER, and not classes of single
 // words, such as NOUN.
 func MarkEntities(labels []string) bool {
@@ -24,7 +52,7 @@ func MarkEntities(labels []string) bool {
 
 // Entities returns the entities that the tags of a text's words mark. It reads the schemes IOB1, IOB2, IOE and
 // IOBES like seqeval's default mode and the CoNLL-2000 script, so I-PER after O begins an entity. In addition, L-
-// and U- (BILOU) count as E- and S-, and a tag without a prefix counts as I-.
+// and U- (BILOU) count as E- and S-, and M- (BMES) and a tag without a prefix count as I-.
 func Entities(tags []string) (all []Span) {
 	open := false // whether the last entity may continue
 	for i, tag := range tags {
@@ -34,13 +62,13 @@ func Entities(tags []string) (all []Span) {
 		}
 
 		prefix, typ := splitTag(tag)
-		continuesEntity := open && all[len(all)-1].Type == typ && strings.Contains("IEL", prefix)
+		continuesEntity := open && all[len(all)-1].Type == typ && strings.Contains(continuingPrefixes, prefix)
 		if continuesEntity {
 			all[len(all)-1].To++
 		} else {
 			all = append(all, Span{Type: typ, From: i, To: i + 1})
 		}
-		open = strings.Contains("BI", prefix)
+		open = strings.Contains(openPrefixes, prefix)
 	}
 	return all
 }
@@ -49,7 +77,7 @@ func Entities(tags []string) (all []Span) {
 // gets the type "_".
 func splitTag(tag string) (prefix, typ string) {
 	prefix, typ, _ = strings.Cut(tag, "-")
-	if len(prefix) != 1 || !strings.Contains("BIESLU", prefix) {
+	if len(prefix) != 1 || !strings.Contains(tagPrefixes, prefix) {
 		return "I", tag
 	}
 	return prefix, cmp.Or(typ, "_")

@@ -32,6 +32,7 @@ var all = []Metric{
 	{Key: CalibrationError, Name: "calibration error", Lower: true, isFraction: true},
 	{Key: MicroF1, Name: "micro F1", isFraction: true},
 	{Key: EntityF1, Name: "entity F1", isFraction: true},
+	{Key: CharSpanF1, Name: "character span F1", isFraction: true},
 	{Key: Precision, Name: "precision", isFraction: true},
 	{Key: Recall, Name: "recall", isFraction: true},
 	{Key: MSE, Name: "mean squared error", Lower: true, format: "%.6g"},
@@ -124,7 +125,7 @@ func (v Values) Only(m Metric) Values {
 func KeysFor(task tasks.Task, labels []string) []string {
 	hasNoEntities := slices.Contains(task.Metrics(), EntityF1) && !MarkEntities(labels)
 	return slices.DeleteFunc(task.Metrics(), func(key string) bool {
-		isOfEntities := key == EntityF1 || key == Precision || key == Recall
+		isOfEntities := key == EntityF1 || key == CharSpanF1 || key == Precision || key == Recall
 		needsTwoClasses := key == ROCAUC || (key == AvgPrecision && !task.HasLabelLists())
 		return (needsTwoClasses && len(labels) != 2) || (isOfEntities && hasNoEntities)
 	})

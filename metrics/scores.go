@@ -24,10 +24,11 @@ const (
 	AvgPrecision     = "average_precision" // binary: for class 1; multi_label: the mean over the labels
 	CalibrationError = "calibration_error"
 
-	MicroF1   = "micro_f1"  // for multi_label
-	EntityF1  = "entity_f1" // the micro F1 of whole entities
-	Precision = "precision" // micro-averaged over labels or entities, like Recall
-	Recall    = "recall"
+	MicroF1    = "micro_f1"     // for multi_label
+	EntityF1   = "entity_f1"    // the micro F1 of whole entities
+	CharSpanF1 = "char_span_f1" // the same by characters, instead of by the dataset's words
+	Precision  = "precision"    // micro-averaged over labels or entities, like Recall
+	Recall     = "recall"
 
 	MSE      = "mean_squared_error"
 	MAE      = "mean_absolute_error"

@@ -21,6 +21,7 @@ const (
 	TFIDF         BaselineKind = "tfidf"
 	CopyInput     BaselineKind = "copy_input"
 	FirstSentence BaselineKind = "first_sentence"
+	NoAnswer      BaselineKind = "no_answer"
 	LongerAnswer  BaselineKind = "longer_answer"
 )
 
@@ -31,6 +32,7 @@ var baselineNames = map[BaselineKind]string{
 	TFIDF:         "TF-IDF",
 	CopyInput:     "copying the input",
 	FirstSentence: "the first sentence",
+	NoAnswer:      "never answering",
 	LongerAnswer:  "choosing the longer answer",
 }
 
@@ -63,6 +65,9 @@ type Comparison struct {
 	Margin   float64      `json:"margin"`   // a larger difference is significant at p = 0.05
 	Standing Standing     `json:"standing"`
 	FittedTo int          `json:"fitted_to,omitempty"` // the number of training examples, for a linear baseline
+
+	// LacksPrefix means that the baseline is a base model that got none of its task prefixes, so a lead over it proves nothing.
+	LacksPrefix bool `json:"lacks_prefix,omitempty"`
 }
 
 // MinGroups is the smallest number of independent clusters of examples that can give a significant difference. Even a
@@ -72,7 +77,7 @@ const MinGroups = 6
 // Decided returns a copy of c whose Standing is computed from the scores, the margin and the number of clusters.
 func (c Comparison) Decided() Comparison {
 	switch gain := c.Gain(); {
-	case c.Groups < MinGroups || math.Abs(gain) <= c.Margin:
+	case c.Groups < MinGroups || math.Abs(gain) <= c.Margin || (gain > 0 && c.LacksPrefix):
 		c.Standing = Unclear
 	case gain > 0:
 		c.Standing = Better
@@ -103,14 +108,21 @@ var claims = map[Standing]string{Worse: "is worse than", Unclear: "is not clearl
 // String returns the comparison as one sentence.
 func (c Comparison) String() string {
 	metric := Named(c.Metric)
+	return fmt.Sprintf("%s (%s %s against %s; %s)", c.Claim(), metric.Name, metric.Format(c.Model), metric.Format(c.Baseline), c.Reason())
+}
 
-	chance := "chance explains up to " + metric.Format(c.Margin)
-	if c.Groups < MinGroups {
-		chance = fmt.Sprintf("a comparison needs %d independent examples on which they differ, not %d", MinGroups, c.Groups)
+// Claim returns the outcome without figures, such as "the model beats TF-IDF".
+func (c Comparison) Claim() string { return "the model " + claims[c.Standing] + " " + c.Name }
+
+// Reason says what a difference of the scores must exceed, or why it proves nothing.
+func (c Comparison) Reason() string {
+	switch {
+	case c.LacksPrefix:
+		return "the base model got none of its task prefixes: set source_prefix"
+	case c.Groups < MinGroups:
+		return fmt.Sprintf("a comparison needs %d independent examples on which they differ, not %d", MinGroups, c.Groups)
 	}
-
-	return fmt.Sprintf("the model %s %s (%s %s against %s; %s)",
-		claims[c.Standing], c.Name, metric.Name, metric.Format(c.Model), metric.Format(c.Baseline), chance)
+	return "chance explains up to " + Named(c.Metric).Format(c.Margin)
 }
 
 // Strongest returns the comparison with the strongest baseline. It is zero if there is none.

@@ -15,13 +15,19 @@ const (
 	// duplicateWindow limits the search for a duplicate to this many tokens on each side of a token, and this many at
 	// the end of the vocabulary, where reserved tokens usually are.
 	duplicateWindow = 256
+
+	// meanSample is the number of rows from which the mean row is estimated. The error is then 0.03 of the rows' own distance
+	// from their mean, and a row within meanDistance of that distance counts as the mean.
+	meanSample   = 1024
+	meanDistance = 0.1
 )
 
 // CannotLearnToken reports whether a job's language model will be unable to generate a token, because the base model never
 // learned it, and the method leaves the head frozen.
 //
 // Tokens that pretraining never saw get the same gradients, so their rows in the head end up nearly equal (Land and Bartolo, 2024,
-// https://arxiv.org/abs/2405.05417). No hidden state can then prefer one of them to the others.
+// https://arxiv.org/abs/2405.05417). No hidden state can then prefer one of them to the others. resize_token_embeddings in
+// transformers gives a new token the mean row, whose logit is the mean logit, and so never the largest.
 //
 // The result is false if the weights cannot be read. Reporting that error is left to Inspect.
 func CannotLearnToken(settings Settings, token int32) bool {
@@ -43,7 +49,7 @@ func CannotLearnToken(settings Settings, token int32) bool {
 
 	for _, tensor := range files.Tensors() {
 		if traits.ParamName(tensor.Name) == head+".weight" && len(tensor.Shape) == 2 {
-			return hasNearDuplicate(files, tensor, int(token))
+			return hasNearDuplicate(files, tensor, int(token)) || isMeanRow(files, tensor, int(token))
 		}
 	}
 	return false
@@ -90,6 +96,32 @@ func hasNearDuplicate(files *safetensors.Dir, matrix safetensors.Info, row int) 
 		}
 	}
 	return false
+}
+
+// isMeanRow reports whether a row of a matrix [vocabulary, width] is nearly the mean of all rows.
+func isMeanRow(files *safetensors.Dir, matrix safetensors.Info, row int) bool {
+	rows := matrix.Shape[0]
+	target := make([]float32, matrix.Shape[1])
+	if row >= rows || files.Row(matrix.Name, row, target) != nil {
+		return false
+	}
+
+	n := min(rows, meanSample)
+	mean := make([]float32, len(target))
+	sampled := make([]float32, len(target))
+	spread := 0.0
+
+	for i := range n {
+		if err := files.Row(matrix.Name, i*rows/n, sampled); err != nil {
+			return false
+		}
+
+		spread += squaredDistance(target, sampled) / float64(n)
+		for k, x := range sampled {
+			mean[k] += x / float32(n)
+		}
+	}
+	return squaredDistance(target, mean) <= meanDistance*meanDistance*spread
 }
 
 func squaredDistance(a, b []float32) (sum float64) {

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize"
+
 	"carillon/internal/texttable"
 	"carillon/job/recipe"
 	"carillon/run"
@@ -28,6 +30,7 @@ func (p *Plan) Announce(env run.Env) {
 	if rate := p.Spec.LearningRate; rate >= 100 {
 		env.Emit(run.Warning{Text: fmt.Sprintf("learning_rate is %v; the exponent may lack its minus sign, as in 2e-4", rate)})
 	}
+	env.Note(p.describeMethod())
 	p.AnnounceSettings(env)
 }
 
@@ -41,11 +44,33 @@ func (p *Plan) AnnounceSettings(env run.Env) {
 	var pairs []string
 	for _, s := range p.Chosen() {
 		rows = append(rows, []string{s.Key, s.Text(), s.Reason})
-		pairs = append(pairs, s.Key+"="+s.Text())
+		if !slices.Contains(internalKeys, s.Key) {
+			pairs = append(pairs, s.Key+"="+s.Text())
+		}
 	}
-	if rows != nil {
-		env.Detail("settings for this data and model:"+table(rows), "chosen settings: "+strings.Join(pairs, " "))
+	if rows == nil {
+		return
 	}
+
+	summary := ""
+	if pairs != nil {
+		summary = "chosen settings: " + strings.Join(pairs, " ")
+	}
+	env.Detail("settings for this data and model:"+table(rows), summary)
+}
+
+// internalKeys say how the work is laid out, and when it is measured. The summary of the chosen settings omits them.
+var internalKeys = []string{"lanes", "micro_batch_size", "length_buckets", "max_target_length", "eval_steps", "max_loss_increase"}
+
+// describeMethod names the method, and the share of the parameters that it trains.
+func (p *Plan) describeMethod() string {
+	if p.Spec.IsFitted() {
+		return fmt.Sprintf("method %s fits a linear model, and leaves the base model frozen", p.Spec.Method)
+	}
+
+	return fmt.Sprintf("method %s trains %s of %s parameters (%.3g %%)", p.Spec.Method,
+		humanize.Comma(int64(p.Base.TrainableSize)), humanize.Comma(int64(p.Base.Total)),
+		100*float64(p.Base.TrainableSize)/float64(p.Base.Total))
 }
 
 // DescribeSettings returns a table of all settings. It shows where each value came from, and why a default was chosen.

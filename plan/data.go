@@ -255,7 +255,7 @@ func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 		return fmt.Errorf("%d training examples; method %s needs at least %d, for cross-validation",
 			p.Report().Train, p.Spec.Method, linear.Folds)
 	}
-	return nil
+	return p.checkAddedTokens(tok)
 }
 
 // checkDropped returns an error if the default length limits would drop many examples as too long.

@@ -43,6 +43,12 @@ func (p *Plan) noteFormat() {
 			start, strings.Join(changes, "; ")))
 	}
 
+	prefixes := model.TaskPrefixes(p.Spec.BaseModel)
+	if !p.Spec.ReinitWeights && data.LacksTaskPrefix(prefixes, p.Spec.Input, p.corpus.Examples()) {
+		p.warn(fmt.Sprintf("the base model knows its tasks by the prefixes %q, and the job has none: "+
+			"set source_prefix to one of them, or to your own for a new task", prefixes))
+	}
+
 	if system := p.Spec.Input.System; system != p.facts.Data.Format.System {
 		p.notes = append(p.notes, fmt.Sprintf("conversations without a system message get that of %s: %.60q", start, system))
 	}

@@ -72,6 +72,7 @@ func MakePreview(ctx context.Context, env run.Env, r recipe.Recipe) (*Plan, erro
 func (p *Plan) build(ctx context.Context, env run.Env) (*Plan, error) {
 	// Each stage adds to p.facts. Spec is recomputed after each stage, so that the next stage sees the new defaults.
 	stages := []func(context.Context, run.Env) error{
+		p.inheritSplit,
 		p.locate,
 		p.readAdapter,
 		p.readFormat,
@@ -82,6 +83,7 @@ func (p *Plan) build(ctx context.Context, env run.Env) (*Plan, error) {
 		p.tokenize,
 		p.checkDropped,
 		p.describeRows,
+		p.noteLeaks,
 	}
 
 	heldBefore := hostmemory.HeldByGo()
@@ -107,6 +109,7 @@ func (p *Plan) build(ctx context.Context, env run.Env) (*Plan, error) {
 func Continue(ctx context.Context, env run.Env, r recipe.Recipe, saved job.Spec) (*Plan, error) {
 	p := newPlan(r)
 	p.Resume = true
+	_ = p.inheritSplit(ctx, env) // A resumed job no longer needs the earlier run's result, and its keys are compared with saved.
 	if err := p.locate(ctx, env); err != nil {
 		return nil, job.BadInput(err)
 	}

@@ -38,7 +38,7 @@ func (m *Model) Base(ctx context.Context) (*Model, error) {
 		return nil, err
 	}
 
-	base := &Model{Name: infer.BaseName, IsFull: true, BaseBits: m.BaseBits, loader: m.loader}
+	base := &Model{Name: infer.BaseName, Dir: b.Dir(), IsFull: true, BaseBits: m.BaseBits, loader: m.loader}
 	base.use(network)
 
 	base.Input = m.Input.Or(m.Network.PortableInput())

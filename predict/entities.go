@@ -27,32 +27,77 @@ type Entity struct {
 // wordPredictor predicts a label for each word.
 type wordPredictor struct{ withHead }
 
-// decode turns the logits [words, labels] of an input into labels and entities.
+// decode turns the logits [pre-tokens, labels] of an input into labels and entities. A word has the label of its first pre-token. The
+// entities depend only on the text, so one may begin or end inside a word of in.Words.
 func (wordPredictor) decode(in schema.Input, outputs []float64, labels []string) Prediction {
-	p := Prediction{Words: in.WordsOrSplit(), Entities: []Entity{}, Outputs: outputs}
-	for logits := range slices.Chunk(outputs, len(labels)) {
-		best := floats.MaxIdx(logits)
-		p.Labels = append(p.Labels, labels[best])
-		p.Probabilities = append(p.Probabilities, math.Exp(logits[best]-floats.LogSumExp(logits)))
+	p := Prediction{Words: in.WordsOrSplit()}
+	byWord := schema.PreTokenize(p.Words)
+	starts := startsOf(slices.Concat(byWord...), in.Text)
+
+	var tagged []taggedWord
+	for _, preTokens := range byWord {
+		for i, preToken := range preTokens {
+			logits := outputs[:len(labels)]
+			start := starts[0]
+			outputs = outputs[len(labels):]
+			starts = starts[1:]
+
+			best := floats.MaxIdx(logits)
+			probability := math.Exp(logits[best] - floats.LogSumExp(logits))
+			if i == 0 {
+				p.Labels = append(p.Labels, labels[best])
+				p.Probabilities = append(p.Probabilities, probability)
+				p.Outputs = append(p.Outputs, logits...)
+			}
+
+			last := len(tagged) - 1
+			continues := last >= 0 && tagged[last].end == start && labels[best] == schema.ContinuedTag(tagged[last].tag, labels)
+			if !continues {
+				tagged = append(tagged, taggedWord{tag: labels[best], start: start})
+				last++
+			}
+			tagged[last].end = start + len(preToken)
+			tagged[last].probabilities = append(tagged[last].probabilities, probability)
+		}
 	}
 
-	starts := startsOf(p.Words, in.Text)
-	for _, s := range metrics.Spans(p.Labels, labels) {
-		startByte := starts[s.From]
-		endByte := starts[s.To-1] + len(p.Words[s.To-1])
-		text := in.Text[startByte:endByte]
-		start := utf8.RuneCountInString(in.Text[:startByte])
-		mean := floats.Sum(p.Probabilities[s.From:s.To]) / float64(s.To-s.From)
+	p.Entities = entitiesOf(in.Text, tagged, labels)
+	return p
+}
 
-		p.Entities = append(p.Entities, Entity{
+// taggedWord is what the model takes for one word: adjacent pre-tokens that continue the tag of the first.
+type taggedWord struct {
+	tag           string
+	start, end    int // byte offsets in the text
+	probabilities []float64
+}
+
+func entitiesOf(text string, tagged []taggedWord, labels []string) []Entity {
+	var tags []string
+	for _, w := range tagged {
+		tags = append(tags, w.tag)
+	}
+
+	entities := []Entity{}
+	for _, s := range metrics.Spans(tags, labels) {
+		var probabilities []float64
+		for _, w := range tagged[s.From:s.To] {
+			probabilities = append(probabilities, w.probabilities...)
+		}
+
+		start := tagged[s.From].start
+		end := tagged[s.To-1].end
+		mean := floats.Sum(probabilities) / float64(len(probabilities))
+
+		entities = append(entities, Entity{
 			Type:        s.Type,
-			Text:        text,
-			Start:       start,
-			End:         start + utf8.RuneCountInString(text),
+			Text:        text[start:end],
+			Start:       utf8.RuneCountInString(text[:start]),
+			End:         utf8.RuneCountInString(text[:end]),
 			Probability: math.Round(mean*1e4) / 1e4,
 		})
 	}
-	return p
+	return entities
 }
 
 func (wordPredictor) describe(p Prediction, _ []string) string {

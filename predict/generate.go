@@ -129,7 +129,7 @@ func (g Generator) Reply(ctx context.Context, c chat.Conversation, config infer.
 	// Pass the conversation straight to the chat template if it is more than one plain message. Do the same if the
 	// user has already filled in the dataset template, which must not be applied twice.
 	isPlain := isSingle && len(c.Messages[len(c.Messages)-1].Fields) == 0 && len(c.Tools) == 0
-	if chats && (!isPlain || g.fillsColumnTemplate(text)) {
+	if chats && (!isPlain || m.Input.ColumnTemplate().Matches(text)) {
 		r.Answer, err = g.answerOne(ctx, infer.Request{Model: m.Network, Conversation: c}, config)
 		return r, err
 	}
@@ -220,16 +220,6 @@ func (g Generator) answerOne(ctx context.Context, r infer.Request, config infer.
 	return answers[0], nil
 }
 
-// wildcard stands for the user's text in a rendered template, which turns the template into a pattern.
-const wildcard = "\x00"
-
-// fillsColumnTemplate reports whether a text looks like the training data's template with its columns filled in. For
-// example, "Review: good" fills the template "Review: {text}".
-func (g Generator) fillsColumnTemplate(text string) bool {
-	pattern := g.model.Input.ColumnTemplate().Fill(func(string) string { return wildcard })
-	return matchesPattern(pattern, text)
-}
-
 // isPrompt reports whether a text is already in the model's prompt format.
 func (g Generator) isPrompt(text string) bool {
 	m := g.model
@@ -238,34 +228,11 @@ func (g Generator) isPrompt(text string) bool {
 		return slices.ContainsFunc(tok.Encode(text, nil), tok.IsSpecial)
 	}
 
-	// An Alpaca prompt has two forms: with and without the field "input".
-	in := schema.Input{Text: wildcard}
-	withoutInput, _ := in.Prompt(m.Input)
-	in.Record.Fields = map[string]any{"input": wildcard}
-	withInput, _ := in.Prompt(m.Input)
-
 	text = strings.TrimPrefix(text, m.Input.SourcePrefix)
-	return matchesPattern(withoutInput, text) || matchesPattern(withInput, text) || g.fillsColumnTemplate(text)
-}
-
-// matchesPattern reports whether a text matches a pattern, in which each wildcard matches any substring. It returns
-// false for a pattern that consists only of wildcards and spaces, because a match would prove nothing.
-func matchesPattern(pattern, text string) bool {
-	parts := strings.Split(pattern, wildcard)
-	if strings.TrimSpace(strings.Join(parts, "")) == "" {
-		return false
+	if m.Input.Template != job.AlpacaPrompt {
+		return m.Input.ColumnTemplate().Matches(text)
 	}
 
-	rest, ok := strings.CutPrefix(text, parts[0])
-	if !ok {
-		return false
-	}
-
-	last := len(parts) - 1
-	for i := 1; i < last; i++ {
-		if _, rest, ok = strings.Cut(rest, parts[i]); !ok {
-			return false
-		}
-	}
-	return strings.HasSuffix(rest, parts[last])
+	// This also matches a prompt with an input, which has other first sentences.
+	return job.Template(chat.AlpacaPrompt("{instruction}", "", "{system}")).Matches(text)
 }

@@ -22,7 +22,7 @@ import (
 )
 
 // head computes the raw outputs for each input: logits, a number or an embedding. For token classification, the
-// logits of all words are concatenated. The result cut[i] is true if input i was truncated.
+// logits of all pre-tokens are concatenated. The result cut[i] is true if input i was truncated.
 type head interface {
 	outputs(ctx context.Context, env run.Env, inputs []schema.Input, format job.InputFormat) (all [][]float64, cut []bool, err error)
 }
@@ -129,7 +129,7 @@ func toFloat64(x []float32) []float64 {
 	return y
 }
 
-// taggingHead is a head for token classification, which takes the outputs at the first token of each word. It
+// taggingHead is a head for token classification, which takes the outputs at the first token of each pre-token. It
 // splits a long text into several rows instead of truncating it.
 type taggingHead struct{ *tokenHead }
 

@@ -13,7 +13,7 @@ import (
 	"carillon/run"
 )
 
-// FeatureFunc returns a row of features for each input, or for each word in token classification.
+// FeatureFunc returns a row of features for each input, or for each pre-token in token classification.
 type FeatureFunc func(inputs []schema.Input) (linear.Rows, error)
 
 // NewLinear returns a model that applies a linear classifier to features. It takes its task and labels from parent.
@@ -40,7 +40,7 @@ func (h linearHead) outputs(_ context.Context, _ run.Env, inputs []schema.Input,
 	for i, in := range inputs {
 		n := 1
 		if !h.classifier.Task.PerText() {
-			n = len(in.WordsOrSplit())
+			n = len(in.PreTokens())
 		}
 
 		all[i] = slices.Concat(scores[:n]...)

@@ -6,15 +6,15 @@ datasets:
     type: classification
     input: [body]
     output: category
-val_set_size: 0.2 # the fraction of the 300 examples that is used for validation
+val_set_size: 0.2 # the fraction of the 750 examples that is used for validation
 method: lora
 # sequence_len: 32 # in tokens, derived from the data; if you set it, it also truncates inputs at inference
 # length_buckets: [16, 24, 32] # each example is padded to the smallest length that fits
 learning_rate: 0.001 # the most important setting; chosen for the method and the model size
 # head_learning_rate: 0.01 # for the new head; it follows learning_rate unless you set it
 warmup_ratio: 0.1
-num_epochs: 7 # higher for small datasets
+num_epochs: 3 # higher for small datasets
 lanes: 4 # at most this many machines or devices can share the work
 micro_batch_size: 4 # the batch size is lanes times this
-eval_steps: 15 # steps between evaluations
+eval_steps: 38 # steps between evaluations
 output_dir: "runs/mails"

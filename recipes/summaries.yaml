@@ -4,6 +4,7 @@ base_model: "google-t5/t5-small" # downloaded once
 datasets:
   - path: "recipes/data/contracts.jsonl"
     type: seq2seq
+source_prefix: "summarize: " # T5 knows this task by this prefix
 val_set_size: 0.2 # the fraction of the 125 examples that is used for validation
 method: lora
 # sequence_len: 32 # in tokens, derived from the data; if you set it, it also truncates inputs at inference

@@ -343,20 +343,6 @@ func Around(dir string) *Run {
 	return r
 }
 
-// TrainedOn reports whether a file is one of the run's datasets.
-func (r *Run) TrainedOn(file string) bool {
-	info, err := os.Stat(file)
-	if err != nil {
-		return false
-	}
-
-	settings, _ := r.Settings() // An unreadable recipe has no datasets.
-	return slices.ContainsFunc(settings.Spec().Datasets, func(d job.Dataset) bool {
-		datasetInfo, err := os.Stat(d.Path)
-		return err == nil && os.SameFile(info, datasetInfo)
-	})
-}
-
 // Warn emits a warning, and adds it to the record.
 func (r *Run) Warn(env Env, text string) {
 	r.Warnings = append(r.Warnings, text)

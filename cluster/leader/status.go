@@ -178,7 +178,7 @@ func (v *view) errors() (all []string) {
 
 	if v.job.End == nil && v.keepsCrashing() {
 		all = append(all, fmt.Sprintf("the job has crashed %d times without progress, but another machine may still run it; "+
-			"it waits for up to %.0f minutes for one that is gone", len(v.crashesSinceProgress()), repairWait.Minutes()))
+			"it may wait for up to %.0f minutes for one that is gone", len(v.crashesSinceProgress()), repairWait.Minutes()))
 	}
 
 	// The nodes are visited from the oldest to the newest, so that a machine's newer errors replace its older ones.

@@ -47,12 +47,22 @@ type Column struct {
 	dayFirst bool           // dates start with the day, so 01/02/2024 is 1 February
 }
 
-// profile collects statistics on each column of the records, and infers its Kind. The columns are in file order.
-func profile(all []records.Record) (list columns) {
+// maxColumns limits the columns that are profiled, because the guess compares them in pairs.
+const maxColumns = 300
+
+// profile collects statistics on each column of the records, and infers its Kind. The columns are in file order. Beyond maxColumns,
+// it takes only the named ones, and counts the others in omitted.
+func profile(all []records.Record, named ...string) (list columns, omitted int) {
+	isOmitted := map[string]bool{}
 	byName := map[string]*Column{}
 	for row, r := range all {
 		add := func(name string, value any) {
 			if byName[name] == nil {
+				if isOmitted[name] || (len(list) >= maxColumns && !slices.Contains(named, name)) {
+					isOmitted[name] = true
+					return
+				}
+
 				byName[name] = newColumn(name)
 				list = append(list, byName[name])
 			}
@@ -80,7 +90,7 @@ func profile(all []records.Record) (list columns) {
 			c.Note = "nearly empty"
 		}
 	}
-	return list
+	return list, len(isOmitted)
 }
 
 // eachLeaf calls visit with a field's name and value. If the value is an object with fields, it visits those instead, under

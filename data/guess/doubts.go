@@ -19,6 +19,9 @@ import (
 func (t *table) doubts(given, resolved job.Dataset) []string {
 	inputs := t.columns.where(hasRole(Input))
 	outputs := t.columns.where(hasRole(Output))
+	if resolved.Type == schema.TypeText && given.Type == "" && t.Like == nil {
+		return t.unusedListDoubts()
+	}
 	if len(outputs) == 0 || t.Like != nil {
 		return nil
 	}
@@ -87,12 +90,18 @@ func (t *table) promptDoubts(resolved job.Dataset) (warnings []string) {
 	return warnings
 }
 
+func (t *table) unusedListDoubts() []string {
+	lists := t.columns.where(func(c *Column) bool { return c.Role == NotUsed && c.nested && 2*c.lists > len(t.records) })
+	if len(lists) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("the nested lists in %q are not used; if they hold the examples, write a record for each item", lists.names())}
+}
+
 // unusedColumnDoubts warns of unused columns that the model should perhaps read.
 func (t *table) unusedColumnDoubts(given, resolved job.Dataset, inputs columns) (warnings []string) {
-	isUnusedList := func(c *Column) bool { return c.Role == NotUsed && c.nested && 2*c.lists > len(t.records) }
-	if lists := t.columns.where(isUnusedList); len(lists) > 0 && given.Output != resolved.Output {
-		warnings = append(warnings,
-			fmt.Sprintf("the nested lists in %q are not used; if they hold the examples, write a record for each item", lists.names()))
+	if given.Output != resolved.Output {
+		warnings = t.unusedListDoubts()
 	}
 
 	if texts := t.unusedTexts(inputs); len(texts) > 0 {

@@ -53,7 +53,8 @@ type Reading struct {
 
 // Read decides how to read the records of a dataset. There must be at least one record.
 func Read(d job.Dataset, all []records.Record, o Options) (r Reading, err error) {
-	t := &table{Options: o, records: all, columns: profile(all)}
+	t := &table{Options: o, records: all}
+	t.columns, t.omitted = profile(all, namedColumns(d, o)...)
 
 	// The input setting was split at commas. Undo that if it is the name of a single column, such as "city,state".
 	if whole := strings.Join(d.Input, ","); len(d.Input) > 1 && t.column(whole) != nil {
@@ -90,8 +91,20 @@ func Read(d job.Dataset, all []records.Record, o Options) (r Reading, err error)
 	}
 
 	r.Columns = t.columns
-	r.Warnings = slices.Concat(t.findLeaks(), t.doubts(d, r.Dataset))
+	r.Warnings = slices.Concat(t.findLeaks(), t.doubts(d, r.Dataset), t.absentInputs(r.Dataset))
+	if t.omitted > 0 {
+		r.Warnings = append(r.Warnings, fmt.Sprintf("the records have %d more columns, which are not listed", t.omitted))
+	}
 	return r, nil
+}
+
+// namedColumns returns the columns that the settings name.
+func namedColumns(d job.Dataset, o Options) []string {
+	names := append([]string{d.Output, o.SplitBy, o.Baseline, o.BalanceBy}, d.InputColumns()...)
+	if o.Like != nil {
+		names = append(names, namedColumns(*o.Like, Options{})...)
+	}
+	return names
 }
 
 // table holds the records of a dataset and the profiles of their columns.
@@ -99,6 +112,7 @@ type table struct {
 	Options
 	records []records.Record
 	columns columns
+	omitted int // the number of columns without a profile
 
 	noTemplate bool // the recipe says "template: none", so no template may be added
 }
@@ -286,6 +300,12 @@ func (t *table) checkNoLabel(d job.Dataset, s schema.Schema) error {
 // byContents fills in a dataset's missing output, type, input and template, judging by the values in its columns.
 func (t *table) byContents(d job.Dataset) (_ job.Dataset, err error) {
 	givenInputs := d.InputColumns()
+	hasOutput := d.Output != "" || cmp.Or(d.Type, t.RecordType) == schema.TypeText
+	if t.omitted > 0 && (givenInputs == nil || !hasOutput) {
+		return d, fmt.Errorf("the records have %d columns, such as %q, which are too many to choose from: set input and output, "+
+			"or input and type: %s", len(t.columns)+t.omitted, t.columns[:3].names(), schema.TypeText)
+	}
+
 	if d.Output == "" {
 		if d.Output, err = t.findOutput(d, givenInputs); err != nil {
 			return d, err
@@ -348,7 +368,10 @@ func (t *table) typeFor(d job.Dataset, output string) (string, error) {
 
 	canHaveHead := t.Base != tasks.EncoderDecoder && t.Task.Output() != tasks.NextTokens
 	generatesNumber := c.Kind == Number && c.hinted(answer) && t.Base != tasks.Encoder
+	answersQuestions := output == records.AnswerField && t.records[0].Answers != nil
 	switch {
+	case answersQuestions && t.Base != tasks.Encoder:
+		return generativeType[t.Base], nil
 	case canHaveHead && typeByKind[c.Kind] != "" && !generatesNumber:
 		return typeByKind[c.Kind], nil
 	case t.Base != tasks.Encoder:

@@ -79,7 +79,7 @@ func TestKinds(t *testing.T) {
 		}, LongText},
 	} {
 		all := recordsOf(t, "t.csv", csvOf("other,"+tt.name, 1100, func(i int) string { return fmt.Sprintf(`%d,"%s"`, i, tt.cell(i)) }))
-		if got := profile(all)[1].Kind; got != tt.want {
+		if got := columnsOf(all)[1].Kind; got != tt.want {
 			t.Errorf("%s with %q, %q, ...: %s, want %s", tt.name, tt.cell(0), tt.cell(1), got, tt.want)
 		}
 	}
@@ -170,7 +170,7 @@ func TestLeaksInUntidyData(t *testing.T) {
 
 func TestDayAndMonthHaveOneOrderInAColumn(t *testing.T) {
 	for cells, want := range map[string]string{"01/02/2024\n03/04/2024": "January", "01/02/2024\n13/04/2024": "February"} {
-		c := profile(recordsOf(t, "t.csv", "day\n"+cells))[0]
+		c := columnsOf(recordsOf(t, "t.csv", "day\n"+cells))[0]
 		if got, _ := c.Time("01/02/2024"); got.Month().String() != want {
 			t.Errorf("among %q the first is in %s, want %s", cells, got.Month(), want)
 		}
@@ -343,4 +343,9 @@ func TestAHalfEmptyColumnOfScoresIsNamed(t *testing.T) {
 	if got := summary(Read(job.Dataset{}, all, Options{Base: tasks.Encoder})); !strings.Contains(got, `"column1" has a value in only 50`) {
 		t.Error(got)
 	}
+}
+
+func columnsOf(all []records.Record) columns {
+	list, _ := profile(all)
+	return list
 }

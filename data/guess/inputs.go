@@ -1,6 +1,7 @@
 package guess
 
 import (
+	"fmt"
 	"slices"
 
 	"carillon/data/schema"
@@ -12,7 +13,13 @@ import (
 func (t *table) findInputs(typ, output string) ([]string, error) {
 	free := t.free(schema.OutputColumns(output, t.records)...)
 
-	// Avoid fields that most records lack, because those records would be rejected.
+	// summary2 is probably another reference beside the output summary1, but sentence1 is the input for sentence2.
+	isSibling := func(c *Column) bool { return c.hinted(answer|digest) && c.isNumbered(columns{{Name: output}}) }
+	if others := free.texts().where(func(c *Column) bool { return !isSibling(c) }); len(others) > 0 && len(others) < len(free.texts()) {
+		return nil, t.undecided("some columns are named like the output, and could give it away", inputs(others, output)...)
+	}
+
+	// Avoid fields that most records lack.
 	texts := free.texts().prefer(func(c *Column) bool { return 2*c.present > len(t.records) })
 	if typ == schema.TypeTokenCls {
 		texts = free.where(func(c *Column) bool { return c.Kind == Words || c.tagged }).prefer(withHint(text))
@@ -52,7 +59,26 @@ func (t *table) findInputs(typ, output string) ([]string, error) {
 		return nil, t.undecided("several columns could be the input", readings...)
 	}
 
+	// An optional field may be a note that was written after the output, and that new records lack.
+	required := texts.where(func(c *Column) bool { return float64(c.present) >= mostly*float64(len(t.records)) })
+	if len(required) > 0 && len(required) < len(texts) {
+		return nil, t.undecided("some records lack columns that could be a part of the input",
+			job.Dataset{Input: required.names(), Output: output}, job.Dataset{Input: texts.names(), Output: output})
+	}
+
 	return schema.InUsualOrder(texts.names()), nil
+}
+
+// absentInputs warns of the columns of a template that some records lack.
+func (t *table) absentInputs(d job.Dataset) (warnings []string) {
+	names := d.Template.Columns()
+	for _, name := range names {
+		if c := t.column(name); len(names) > 1 && c != nil && c.present < len(t.records) {
+			warnings = append(warnings, fmt.Sprintf("%d of %d records lack the input %q, which counts as empty there",
+				len(t.records)-c.present, len(t.records), name))
+		}
+	}
+	return warnings
 }
 
 // likeliest returns the text columns that are named like an input or a title. Without such names, it prefers long texts.

@@ -98,13 +98,13 @@ func (c *Column) kindOfLists() Kind {
 		return Other
 	case items == 0:
 		return Empty
-	case c.hinted(text) && areSingleWords:
+	case c.hinted(text) && words < 2*items: // Some words have a space, such as "10 000".
 		return Words
 	case len(c.whole) == 1 && c.filled > 1 && !c.hinted(choices|answer):
 		return Constant
 	case hasLetters && c.hasUsualList() && !c.hasPlainName():
 		return List
-	case looksLikeLabels || c.hinted(label|target):
+	case looksLikeLabels || (c.hinted(label|target) && words < longWords*items):
 		return Labels
 	case !hasLetters:
 		return Other
@@ -130,6 +130,15 @@ func (all columns) findTags() {
 		for _, c := range all {
 			if c.Kind == Labels && sameLengths(c.lengths, words.lengths) {
 				c.Kind = Tags
+			}
+		}
+	}
+
+	// A label for each sentence of a document is no set of labels, and no task predicts it.
+	for _, sentences := range all.where(func(c *Column) bool { return c.Kind == List }) {
+		for _, c := range all {
+			if c.Kind == Labels && c.lists > 0 && slices.Max(c.lengths) > len(c.items) && sameLengths(c.lengths, sentences.lengths) {
+				c.Kind = Other
 			}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
@@ -62,6 +63,9 @@ func (all columns) texts() columns {
 
 var errNoOutput = errors.New("no column suits the task as its output: name one")
 
+var errExtractive = errors.New("the records are for question answering, and an encoder would need a span head, which is not supported: " +
+	"use a model that generates its answers, such as google/flan-t5-small, or name another column as the output")
+
 // findOutput returns the name of the column to predict, or a comma-separated list of binary label columns. It returns ""
 // for language modeling, which has no output column.
 func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
@@ -79,12 +83,17 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 
 	mustGenerate := t.Task.Output() == tasks.NextTokens
 	canHaveHead := !mustGenerate && t.Base != tasks.EncoderDecoder && !generates(typ)
+	listsAnswers := t.records[0].Answers != nil && free.named(records.AnswerField) != nil
 	switch {
+	case listsAnswers && t.Base == tasks.Encoder && typ == "":
+		return "", errExtractive
+	case listsAnswers && (typ == "" || generates(typ)):
+		return records.AnswerField, nil
 	case canHaveHead && len(targets.where((*Column).isFlag)) >= minFlags:
 		return t.chooseTarget(targets)
 	case len(answers.where(withHint(answer))) > 0:
 		candidates := slices.Concat(targets.where(withHint(label|answer)), answers)
-		return t.only(candidates.prefer((*Column).hasPlainName))
+		return t.only(candidates.withPlainNames())
 	case len(targets) == 0 || mustGenerate:
 		return t.chooseAnswer(answers, free, typ)
 	case typ != "":
@@ -201,7 +210,18 @@ func (t *table) targets(free columns, typ string) columns {
 
 	all = all.prefer(withHint(label | target | answer))
 	all = all.prefer(func(c *Column) bool { return c.hinted(label) && !c.hinted(vague) })
-	return all.prefer((*Column).hasPlainName)
+	return all.withPlainNames()
+}
+
+// withPlainNames breaks a tie in favor of a name such as "label" over "label_text". It does not choose a list of labels over a
+// class, because these cannot be two forms of one column.
+func (all columns) withPlainNames() columns {
+	plain := all.prefer((*Column).hasPlainName)
+	hasClass := slices.ContainsFunc(all, func(c *Column) bool { return c.Kind == Class && c.hinted(label) })
+	if len(plain) == 1 && plain[0].Kind == Labels && hasClass {
+		return all
+	}
+	return plain
 }
 
 // minFlags is the minimum number of binary columns that are read as the labels of a multi-label task.

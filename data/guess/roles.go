@@ -21,6 +21,7 @@ type Role string
 const (
 	Input     Role = "input"
 	Output    Role = "output"
+	Reference Role = "reference answers"
 	SplitBy   Role = "split_by"
 	Baseline  Role = "baseline"
 	BalanceBy Role = "balance_by"
@@ -35,6 +36,7 @@ func (t *table) assignRoles(s schema.Schema) {
 		outputs = append(outputs, rejected)
 	}
 	inputs := s.Inputs()
+	hasReferences := t.records[0].Answers != nil && schema.IsAnswerField(s.Output())
 
 	for _, c := range t.columns {
 		// The field "a" covers the column "a.b", unless "a" is a column itself.
@@ -48,6 +50,8 @@ func (t *table) assignRoles(s schema.Schema) {
 			c.Role = Output
 		case slices.ContainsFunc(inputs, coversColumn):
 			c.Role = Input
+		case hasReferences && schema.IsAnswerField(c.Name):
+			c.Role = Reference
 		case slices.ContainsFunc(t.Graders, readsColumn):
 			c.Role = Graded
 		case c.Name == t.SplitBy:

@@ -10,6 +10,7 @@ import (
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
+	"carillon/metrics"
 )
 
 const (
@@ -26,6 +27,14 @@ func (all columns) findTagsOfTexts(rows []records.Record) {
 		}
 		distinctTags := c.vocabulary(schema.SplitTags, manyTags)
 		if distinctTags > manyTags {
+			continue
+		}
+
+		tags := 0
+		for _, r := range rows {
+			tags += c.length(r, schema.SplitTags)
+		}
+		if tags < minWords*c.filled {
 			continue
 		}
 
@@ -65,11 +74,9 @@ func (c *Column) vocabulary(split func(string) []string, limit int) int {
 // hasTagsFor reports whether, in nearly all records, c has as many tags as the other column has words.
 func (c *Column) hasTagsFor(words *Column, rows []records.Record) bool {
 	allowed := int((1 - mostly) * float64(c.filled))
-	tags := 0
 
 	for _, r := range rows {
 		n := c.length(r, schema.SplitTags)
-		tags += n
 		if n > 0 && n != words.length(r, strings.Fields) {
 			allowed--
 			if allowed < 0 {
@@ -77,7 +84,7 @@ func (c *Column) hasTagsFor(words *Column, rows []records.Record) bool {
 			}
 		}
 	}
-	return tags >= minWords*c.filled
+	return true
 }
 
 // length counts the items of the column's value in r. A value that is not a list is split first.
@@ -126,14 +133,14 @@ func (t *table) checkEntities(d job.Dataset) error {
 
 // hasEntityTags reports whether the values are O, B-PER and the like.
 func (c *Column) hasEntityTags() bool {
-	return c.counts["O"] > 0 && len(c.counts) > 1 && c.fraction(records.IsEntityTag) >= mostly
+	return c.counts["O"] > 0 && len(c.counts) > 1 && c.fraction(metrics.IsEntityTag) >= mostly
 }
 
 // isSpan reports whether an item is a labeled span of a text: a list such as [0, 6, "PER"], or an object with offsets.
 func isSpan(item any) bool {
 	if object, ok := item.(ordered.Object); ok {
 		fields := object.Map()
-		return (fields["start"] != nil && fields["end"] != nil) || fields["start_offset"] != nil
+		return (fields["start"] != nil && fields["end"] != nil) || fields["start_offset"] != nil || fields["span"] != nil
 	}
 
 	parts, _ := item.([]any)

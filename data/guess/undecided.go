@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/job"
 )
@@ -44,7 +43,7 @@ func (t *table) withWorkingReadings(d job.Dataset, err error) error {
 	return t.undecided(u.Why, working...)
 }
 
-// try tests one alternative, given as settings to add to d. It returns that alternative if at least one record can
+// try tests one alternative, given as settings to add to d. It returns that alternative if a tenth of the records can
 // then be parsed, and nil otherwise. If the alternative leaves the input column ambiguous, try extends it with each
 // possible input, and returns the extended alternatives that work.
 func (t *table) try(d, reading job.Dataset) (working []job.Dataset) {
@@ -66,14 +65,16 @@ func (t *table) try(d, reading job.Dataset) (working []job.Dataset) {
 		return nil
 	}
 
-	givesExample := func(r records.Record) bool {
-		_, err := s.Example(r)
-		return err == nil
+	parsed := 0
+	for _, r := range t.records {
+		if _, err := s.Example(r); err == nil {
+			parsed++
+		}
+		if 10*parsed >= len(t.records) {
+			return []job.Dataset{reading}
+		}
 	}
-	if !slices.ContainsFunc(t.records, givesExample) {
-		return nil
-	}
-	return []job.Dataset{reading}
+	return nil
 }
 
 // withKeys returns d with its type, input and output overridden by the values in reading, where these are set.

@@ -8,18 +8,34 @@ import (
 	"strings"
 
 	"carillon/job"
+	"carillon/metrics"
 )
-
-var entityTag = regexp.MustCompile(`^(O|[BIESLU]-\S+)$`)
-
-// IsEntityTag reports whether a label is a tag of the IOB scheme or one of its variants, such as O, B-PER or I-PER.
-func IsEntityTag(label string) bool { return entityTag.MatchString(label) }
 
 // conllReader reads the format of the CoNLL-2003 task: a line for each word, with the word first and its tag last, and an
 // empty line after each sentence. A sentence is a record.
 type conllReader struct {
 	lineReader
-	width int // number of cells per line
+	conllLayout
+}
+
+// conllLayout says where the cells of a line are.
+type conllLayout struct {
+	width int // the number of cells
+
+	// numbered means that a line begins with the word's number, the word and its tag, as in Universal NER and GermEval. Lines with #
+	// are then comments.
+	numbered bool
+}
+
+// numberedStart matches the first two words of such a file.
+var numberedStart = regexp.MustCompile(`^(#.*\n)*1\t.+\t.+\n2\t`)
+
+// wordAndTag returns the cells that are used. There must be at least two, after any number.
+func (l conllLayout) wordAndTag(cells []string) (word, tag string) {
+	if l.numbered {
+		return cells[0], cells[1]
+	}
+	return cells[0], cells[len(cells)-1]
 }
 
 const documentMark = "-DOCSTART-"
@@ -29,37 +45,46 @@ const documentMark = "-DOCSTART-"
 func orCoNLL(fallback textOpener) textOpener {
 	return func(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 		start, _ := r.Peek(bufferSize)
-		width := conllWidth(string(start))
+		layout := conllLayout{numbered: numberedStart.Match(start)}
+		layout.width = layout.widthOf(string(start))
 
 		setsFormat := d.DsType != "" || d.Delimiter != "" || d.Header != nil || d.Columns != nil || d.LabelPosition != ""
 		setsOtherType := d.Type != "" && d.Type != "token_cls"
-		if width == 0 || setsFormat || setsOtherType {
+		if layout.width == 0 || setsFormat || setsOtherType {
 			return fallback(f, r, d)
 		}
 
-		f.note("read as CoNLL: a sentence is a record, with the first cell of each line in tokens and the last in ner_tags (ds_type " +
-			"sets another format)")
-		return &conllReader{lineReader: lineReader{name: f.Name, r: r}, width: width}, nil
+		cells := "the first cell of each line in tokens and the last"
+		if layout.numbered {
+			cells = "the second cell of each line in tokens and the third"
+		}
+
+		f.note("read as CoNLL: a sentence is a record, with %s in ner_tags (ds_type sets another format)", cells)
+		return &conllReader{lineReader: lineReader{name: f.Name, r: r}, conllLayout: layout}, nil
 	}
 }
 
-// conllWidth returns the number of cells per line if start is the beginning of a CoNLL file with at least one
+// widthOf returns the number of cells per line if start is the beginning of a CoNLL file with at least one
 // entity. Otherwise it returns 0.
-func conllWidth(start string) (width int) {
+func (l conllLayout) widthOf(start string) (width int) {
 	hasGap := false
 	hasEntity := false
 
 	wholeLines := start[:strings.LastIndexByte(start, '\n')+1]
 	for line := range strings.Lines(wholeLines) {
-		cells := conllCells(line)
+		cells := l.cells(line)
 		if len(cells) == 0 {
 			hasGap = hasGap || width > 0
 			continue
 		}
 
-		tag := cells[len(cells)-1]
 		changesWidth := width > 0 && len(cells) != width
-		if len(cells) < 2 || changesWidth || !IsEntityTag(tag) {
+		if len(cells) < 2 || changesWidth {
+			return 0
+		}
+
+		_, tag := l.wordAndTag(cells)
+		if !metrics.IsEntityTag(tag) {
 			return 0
 		}
 
@@ -73,10 +98,14 @@ func conllWidth(start string) (width int) {
 	return width
 }
 
-// conllCells returns the cells of a line. A line that separates sentences or documents has no cells.
-func conllCells(line string) []string {
-	if strings.HasPrefix(line, documentMark) {
+// cells returns the cells of a line, without its number. A line that separates sentences or documents has no cells.
+func (l conllLayout) cells(line string) []string {
+	if strings.HasPrefix(line, documentMark) || (l.numbered && strings.HasPrefix(line, "#")) {
 		return nil
+	}
+
+	if _, rest, ok := strings.Cut(strings.TrimSpace(line), "\t"); ok && l.numbered {
+		return strings.Split(rest, "\t") // A word may have spaces, as in "10 000".
 	}
 	return strings.FieldsFunc(line, func(r rune) bool { return strings.ContainsRune(" \t\r\n", r) })
 }
@@ -99,10 +128,11 @@ func (c *conllReader) next() (Record, error) {
 			return Record{}, err
 		}
 
-		cells := conllCells(string(line))
+		cells := c.cells(string(line))
 		if len(cells) == c.width {
-			words = append(words, cells[0])
-			tags = append(tags, cells[c.width-1])
+			word, tag := c.wordAndTag(cells)
+			words = append(words, word)
+			tags = append(tags, tag)
 			if from == "" {
 				from = c.from()
 			}

@@ -31,7 +31,10 @@ func FuzzCoNLL(f *testing.F) {
 	f.Add("a O\nb\n\n\xff O\n\nc B-X")
 
 	f.Fuzz(func(t *testing.T, text string) {
-		c := conllReader{lineReader: lineReader{r: bufio.NewReader(strings.NewReader(text))}, width: max(2, conllWidth(text))}
+		layout := conllLayout{numbered: numberedStart.MatchString(text)}
+		layout.width = max(2, layout.widthOf(text))
+
+		c := conllReader{lineReader: lineReader{r: bufio.NewReader(strings.NewReader(text))}, conllLayout: layout}
 		for range strings.Count(text, "\n") + 2 {
 			r, err := c.next()
 			if err == io.EOF {
@@ -57,5 +60,14 @@ func TestWholeTablesOfPandasAreRefused(t *testing.T) {
 		if strings.Contains(fmt.Sprint(errs), `orient="records"`) != refused {
 			t.Errorf("%s: errors %v", text, errs)
 		}
+	}
+}
+
+func TestNumberedCoNLL(t *testing.T) {
+	const text = "# text = Ada, 10 000\n1\tAda\tB-PER\t-\n2\t10 000\tO\t-\n\n# text = #\n1\t#\tO\t-\n"
+
+	got, errs := readRecords(t, job.Dataset{Path: file(t, "x.iob2", text)})
+	if errs != nil || len(got) != 2 || fmt.Sprint(got[0].Fields) != "map[ner_tags:[B-PER O] tokens:[Ada 10 000]]" {
+		t.Errorf("records %v, errors %v", got, errs)
 	}
 }

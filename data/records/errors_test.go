@@ -228,7 +228,7 @@ func TestRecordsThatAreTooLong(t *testing.T) {
 			"x.json.zst", "[\n{\"text\":\"", `"},{"text":"b"}]`,
 			"x.json.zst, element 1 (line 2): the element is longer than 2 MiB, the limit", 1,
 		},
-		{"x.txt.zst", "text\n\n", "\nb\n", "x.txt.zst:3: the line is longer than 2 MiB, the limit", 1},
+		{"x.txt.zst", "text\n\n", "\nb\n", "x.txt.zst:3: the line is longer than 2 MiB, the limit", 0},
 	} {
 		got, errs := readRecords(t, job.Dataset{Path: bigFile(t, tt.name, tt.before, tt.after)})
 		if len(errs) != 1 || errs[0].Error() != tt.want || len(got) != tt.records {

@@ -51,17 +51,17 @@ func recordsByID(f *File, document Record) rowReader {
 	return q
 }
 
-// commonKeys returns the sorted keys that all values of fields share. It returns nil unless all values are objects
-// with the same keys.
+// commonKeys returns the keys that all values of fields share. It returns nil unless all values are objects that share some.
 func commonKeys(fields map[string]any) (common []string) {
+	counts := map[string]int{}
 	for _, value := range fields {
 		object, _ := value.(ordered.Object)
-		keys := slices.Sorted(maps.Keys(object.Map()))
-		differs := common != nil && !slices.Equal(keys, common)
-		if len(keys) == 0 || differs {
-			return nil
+		for key := range object.Map() {
+			counts[key]++
+			if counts[key] == len(fields) {
+				common = append(common, key)
+			}
 		}
-		common = keys
 	}
 	return common
 }

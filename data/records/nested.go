@@ -15,6 +15,7 @@ var nestings = []struct {
 }{
 	{path: []string{"paragraphs", "qas"}, required: "question"}, // SQuAD's articles
 	{path: []string{"qas"}, required: "question"},               // SQuAD's paragraphs
+	{path: []string{"qas"}, required: "answers"},                // the same with other names, as in CMRC
 	{path: []string{"instances"}, required: "output"},           // Self-Instruct
 }
 
@@ -33,7 +34,11 @@ func (u *unnester) next() (Record, error) {
 
 		u.waiting = unnest(r)
 		if u.waiting == nil {
-			return withAnswerColumn(r), nil
+			// In a flat record, a plain list of answers may hold the options of a multiple-choice question.
+			if _, isObject := r.Fields["answers"].(ordered.Object); isObject {
+				r = withAnswerColumn(r)
+			}
+			return r, nil
 		}
 	}
 
@@ -58,9 +63,9 @@ func unnest(r Record) (all []Record) {
 		r.File.note("each item of %q is a record, with the fields of the objects around it", list)
 		for i, example := range examples {
 			from := fmt.Sprintf("%s, item %d of %q", r.From, i+1, list)
-			item := recordOf(withFirstAnswer(r.File, example), from)
+			item := recordOf(example, from)
 			item.File = r.File
-			all = append(all, item)
+			all = append(all, withAnswerColumn(item))
 		}
 		return all
 	}
@@ -97,46 +102,45 @@ func leaves(object ordered.Object, path []string) (all []ordered.Object, ok bool
 	return all, true
 }
 
-const firstAnswerNote = `the column "answer" has the text of the first of the "answers"`
+// AnswerField is the field that has the first of Record.Answers.
+const AnswerField = "answer"
 
-// withAnswerColumn adds the field "answer", with the text of the first answer, to a SQuAD record in Hugging Face's
-// layout: answers: {text: [...], answer_start: [...]}. The field "answers" stays, because a template may use it.
+// withAnswerColumn sets Answers and AnswerField, if a record has a question with "answers" as in SQuAD. These are objects with a
+// text, or in Hugging Face's layout {text: [...], answer_start: [...]}. The field "answers" stays, because a template may use it.
 func withAnswerColumn(r Record) Record {
-	answers, _ := r.Fields["answers"].(ordered.Object)
-	if _, taken := r.Fields["answer"]; taken || answers == nil {
+	answers, ok := answersOf(r)
+	if _, taken := r.Fields[AnswerField]; taken || !ok {
 		return r
 	}
 
-	if texts, isList := answers.Map()["text"].([]any); isList {
-		r.File.note(firstAnswerNote)
-		r.Columns = append(slices.Clip(r.Names()), "answer")
-		r.Fields["answer"] = nil
-		if len(texts) > 0 {
-			r.Fields["answer"] = texts[0]
-		}
+	r.File.note(`the column "answer" has the text of the first of the "answers"`)
+	if len(answers) == 0 {
+		r.File.note("a question without answers is unanswerable: its right answer is the empty text")
+		answers = []string{""}
 	}
+
+	r.Answers = answers
+	r.Columns = append(slices.Clip(r.Names()), AnswerField)
+	r.Fields[AnswerField] = answers[0]
 	return r
 }
 
-// withFirstAnswer replaces SQuAD's list of acceptable "answers" with the field "answer", which holds the text of the
-// first one, or null if the list is empty.
-func withFirstAnswer(f *File, example ordered.Object) ordered.Object {
-	for i, pair := range example {
-		answers, isList := pair.Value.([]any)
-		if pair.Key != "answers" || !isList {
-			continue
-		}
-
-		var answer any
-		if len(answers) > 0 {
-			answer = answers[0]
-		}
-		if span, isObject := answer.(ordered.Object); isObject {
-			answer = span.Map()["text"]
-		}
-
-		f.note(firstAnswerNote)
-		example[i] = ordered.Field{Key: "answer", Value: answer}
+func answersOf(r Record) (answers []string, ok bool) {
+	value := r.Fields["answers"]
+	if columns, isObject := value.(ordered.Object); isObject {
+		value = columns.Map()["text"]
 	}
-	return example
+
+	items, isList := value.([]any)
+	if !isList {
+		return nil, false
+	}
+
+	for _, item := range items {
+		if span, isObject := item.(ordered.Object); isObject {
+			item = span.Map()["text"]
+		}
+		answers = append(answers, Text(item))
+	}
+	return answers, true
 }

@@ -36,6 +36,10 @@ type Record struct {
 	From      string         // the position, for errors: "data.jsonl:48213", "data.parquet, row 7"
 	Continued bool           // plain text only: the next record continues this text
 
+	// Answers are the acceptable answers to a question in SQuAD's format, of which the field AnswerField has the first. An
+	// unanswerable question has one empty answer. Answers is nil for other formats.
+	Answers []string
+
 	// AllFields is set for formats with a fixed schema, such as Parquet, where all objects in a column have the same
 	// keys. An object that originally lacked a key has a null there, so such a null may mean "absent".
 	AllFields bool

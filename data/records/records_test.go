@@ -254,8 +254,8 @@ func TestTextChunks(t *testing.T) {
 	for rest := text; rest != ""; {
 		n := len(rest)
 		if n > minTextChunk {
-			if at := strings.Index(rest[minTextChunk:], "\n\n"); at >= 0 {
-				n = minTextChunk + at + 2
+			if at := strings.Index(rest[minTextChunk:], "\nline"); at >= 0 {
+				n = minTextChunk + at + 1
 			}
 		}
 		want = append(want, rest[:n])

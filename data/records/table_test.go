@@ -146,8 +146,8 @@ func TestTablesAsPeopleHaveThem(t *testing.T) {
 		{
 			"squad.json", `{"data":[{"title":"t","paragraphs":[{"qas":[{"question":"q","answers":[{"text":"a"},{"text":"b"}]},` +
 				`{"question":"r","answers":[]}],"context":"c"},{"context":"d","qas":[{"question":"s","answers":[{"text":"e"}]}]}]}]}`,
-			job.Dataset{}, "title|context|question|answer / t|c|q|a / t|c|r| / t|d|s|e",
-			[]string{"under the key", `each item of "qas"`, "the first of the"},
+			job.Dataset{}, "title|context|question|answers|answer / t|c|q||a / t|c|r|| / t|d|s||e",
+			[]string{"under the key", `each item of "qas"`, "the first of the", "unanswerable"},
 		},
 		{"parts.jsonl", `{"id":1,"paragraphs":[{"text":"a"},{"text":"b"}]}`, job.Dataset{}, "id|paragraphs / 1|", nil},
 		{"order.json", `[{"z":1,"a":2}]`, job.Dataset{}, "z|a / 1|2", nil},

@@ -14,7 +14,7 @@ import (
 )
 
 // minTextChunk is the minimum size in bytes of the chunks into which a plain text is split. A chunk ends at the first
-// empty line after that size. Splitting allows a part of the text to be held out for validation.
+// line break after that size. Splitting allows a part of the text to be held out for validation.
 const minTextChunk = 16 << 10
 
 // textField is the only field of a plain text's records.
@@ -36,7 +36,7 @@ type textReader struct {
 	n    int    // chunks read
 	line int    // lines read
 	text []byte // text that was read but not yet returned
-	seen int    // bytes of text already searched for an empty line
+	seen int    // bytes of text already searched for a line break
 	eof  bool   // r has reached the end of the file
 }
 
@@ -155,7 +155,8 @@ func (t *textReader) fill() (int, error) {
 			return len(t.text), nil
 		}
 		if len(t.text) > maxRecord {
-			return t.cutAtLine()
+			line := t.line + 1 + bytes.Count(t.text, []byte("\n"))
+			return 0, fmt.Errorf("%s:%d: the line is longer than %d MiB, the limit", t.name, line, maxRecord>>20)
 		}
 
 		t.text = slices.Grow(t.text, 64<<10)
@@ -168,32 +169,22 @@ func (t *textReader) fill() (int, error) {
 	}
 }
 
-// findChunk returns the length of the first chunk in t.text, which ends with the first empty line after minTextChunk
-// bytes. It returns 0 if no such line has been read yet.
+// findChunk returns the length of the first chunk in t.text, which ends before the first line that begins after minTextChunk bytes,
+// and is not empty. It returns 0 if no such line has been read yet.
 func (t *textReader) findChunk() int {
-	// An empty line may have begun in the last two bytes that were already searched.
-	from := max(minTextChunk, t.seen-2)
+	from := max(minTextChunk, t.seen-1) // The last byte that was searched may be the line break.
 	if from >= len(t.text) {
 		return 0
 	}
 
 	t.seen = len(t.text)
-	if match := emptyLine.FindIndex(t.text[from:]); match != nil {
-		return from + match[1]
+	if match := lineStart.FindIndex(t.text[from:]); match != nil {
+		return from + match[0] + 1
 	}
 	return 0
 }
 
-var emptyLine = regexp.MustCompile(`\n\r?\n`)
-
-// cutAtLine returns the length of the buffered text up to its last line break. It is the fallback for a very long
-// text without empty lines.
-func (t *textReader) cutAtLine() (int, error) {
-	if n := bytes.LastIndexByte(t.text, '\n') + 1; n > 0 {
-		return n, nil
-	}
-	return 0, fmt.Errorf("%s:%d: the line is longer than %d MiB, the limit", t.name, t.line+1, maxRecord>>20)
-}
+var lineStart = regexp.MustCompile(`\n[^\r\n]`)
 
 func (t *textReader) atEnd() bool {
 	_, err := t.r.Peek(1)

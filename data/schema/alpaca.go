@@ -1,18 +1,8 @@
 package schema
 
 import (
-	"strings"
-
 	"carillon/data/chat"
 	"carillon/data/records"
-)
-
-// These sentences open Alpaca's prompt, as Axolotl writes it. A record's system message replaces them.
-const (
-	alpacaPlain = "Below is an instruction that describes a task. " +
-		"Write a response that appropriately completes the request."
-	alpacaWithInput = "Below is an instruction that describes a task, paired with an input that provides further context. " +
-		"Write a response that appropriately completes the request."
 )
 
 // alpaca parses an instruction and its output, and wraps the instruction in Alpaca's prompt.
@@ -23,34 +13,15 @@ func (p *rowParser) alpaca(x *Example) {
 
 	instruction := p.text(keyInstruction)
 	input := p.optionalText(keyInput)
-	x.Prompt = alpacaPrompt(instruction, input, p.optionalText(keySystem))
+	x.Prompt = chat.AlpacaPrompt(instruction, input, p.optionalText(keySystem))
 	x.Completion = p.text(keyOutput)
-	x.given = instructionMessage(instruction, input)
-}
-
-func alpacaPrompt(instruction, input, system string) string {
-	var b strings.Builder
-	switch {
-	case system != "":
-		b.WriteString(system)
-	case input != "":
-		b.WriteString(alpacaWithInput)
-	default:
-		b.WriteString(alpacaPlain)
-	}
-
-	b.WriteString("\n\n### Instruction:\n" + instruction + "\n\n")
-	if input != "" {
-		b.WriteString("### Input:\n" + input + "\n\n")
-	}
-	b.WriteString("### Response:\n")
-	return b.String()
+	x.given = InstructionMessage(instruction, input)
 }
 
 // instruction parses an instruction and its output as a conversation. As in LLaMA-Factory, the field "history" may
 // hold earlier turns.
 func (p *rowParser) instruction(x *Example) {
-	question := instructionMessage(p.text(keyInstruction), p.optionalText(keyInput))
+	question := InstructionMessage(p.text(keyInstruction), p.optionalText(keyInput))
 	x.Type = TypeMessages
 	x.Messages = p.addSystem(append(p.withHistory(question), p.outputMessage()))
 	p.finishConversation(x)
@@ -74,8 +45,8 @@ func (p *rowParser) withHistory(question string) (messages []chat.Message) {
 	return append(messages, chat.Message{Role: "user", Content: question})
 }
 
-// instructionMessage returns the user's message for an instruction and its input.
-func instructionMessage(instruction, input string) string {
+// InstructionMessage returns the user's message for an instruction and its input.
+func InstructionMessage(instruction, input string) string {
 	if input == "" {
 		return instruction
 	}

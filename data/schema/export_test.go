@@ -1,10 +1,5 @@
 package schema
 
-const (
-	AlpacaPlain     = alpacaPlain
-	AlpacaWithInput = alpacaWithInput
-)
-
 var RowsFrom = rowsFrom
 
 // Exported returns the example without its unexported fields.

@@ -147,13 +147,15 @@ var fixedFields = map[string][]string{
 	TypeChatPrompt:     append([]string{"history"}, toolFields...),
 }
 
-// filledTemplate returns the template with the record's values. A list of texts is joined with line breaks.
+// filledTemplate returns the template with the record's values. A list of texts is joined with line breaks. A field that
+// only other records have counts as empty, as it would in a table, and package guess warns of it. A prediction has no such
+// warning, so there the field is required.
 func (p *rowParser) filledTemplate() string {
 	hasText := false
 	text := p.template.Fill(func(column string) string {
 		value, ok := records.LookUp(p.row.Fields, column)
-		if !ok {
-			p.fail("no field %q, which the template needs; the fields are %s", column, listFields(p.row.Fields, column))
+		if !ok && p.typ == typeInput {
+			p.fail("no field %q, which the model reads (it may be empty); the fields are %s", column, listFields(p.row.Fields, column))
 			return ""
 		}
 
@@ -196,7 +198,7 @@ func templateText(value any) (text string, ok bool) {
 // "A:" is followed by " Yes".
 func (s Schema) afterTemplate(prompt, completion string) string {
 	isSeparated := strings.TrimRight(prompt, " \t\n") != prompt || strings.TrimLeft(completion, " \t\n") != completion
-	if s.template == "" || isSeparated {
+	if s.template == "" || isSeparated || completion == "" {
 		return completion
 	}
 	return " " + completion
@@ -229,7 +231,8 @@ func (x Example) AnsweredBy(column string) (other Example, ok bool) {
 		other.Labels = p.tags()
 		fits = len(other.Labels) == len(x.Labels)
 	default:
-		other.Completion = p.text(keyCompletion)
+		other.Completion = p.textOrEmpty(keyCompletion)
+		fits = other.Completion != "" || x.References != nil
 	}
 
 	return other, fits && p.err == nil

@@ -58,7 +58,7 @@ func (p *rowParser) finishConversation(x *Example) {
 	x.Tools = p.tools()
 
 	isTrained := func(m chat.Message) bool { return m.HasLoss() && !m.IsEmpty() }
-	if p.err == nil && !slices.ContainsFunc(x.Messages, isTrained) {
+	if p.err == nil && !slices.ContainsFunc(x.Messages, isTrained) && !x.IsUnanswerable() {
 		p.fail("field %q: no assistant message to train on: add the answer that the model should learn",
 			cmp.Or(p.fields[keyMessages], p.fields[keyCompletion], p.fields[keyOutput]))
 	}

@@ -21,6 +21,8 @@ type rowParser struct {
 	Schema
 	row records.Record
 	err error
+
+	references []string // see Example.References
 }
 
 // fail records an error, unless there is one already.
@@ -58,6 +60,9 @@ func (p *rowParser) value(key string) any {
 	if key == p.templated {
 		return p.filledTemplate()
 	}
+	if p.hasReferences(key) {
+		return p.references[0]
+	}
 
 	name := p.fields[key]
 	value := p.cell(name)
@@ -84,7 +89,7 @@ func (p *rowParser) expected(key string) string {
 func (p *rowParser) text(key string) string {
 	text := p.textOrEmpty(key)
 	isGenerated := p.typ == TypeText || slices.Contains(outputKeys, key)
-	if text == "" || (!isGenerated && strings.TrimSpace(text) == "") {
+	if (text == "" && !p.hasReferences(key)) || (!isGenerated && strings.TrimSpace(text) == "") {
 		p.failMissing("field %q is empty: expected text", p.fields[key])
 	}
 	return text
@@ -105,8 +110,14 @@ func (p *rowParser) textOrEmpty(key string) string {
 	}
 
 	items, _ := value.([]any)
-	if !isValid || len(items) > 1 {
+	switch {
+	case !isValid && len(items) > 0 && records.Text(items[0]) != "" && !slices.Contains(outputKeys, key):
+		p.fail("field %q is %s, expected a string: to join its items, set template: \"{%[1]s}\"", p.fields[key], records.Describe(value))
+	case !isValid:
 		p.fail("field %q is %s, expected a string", p.fields[key], records.Describe(value))
+	case len(items) > 1:
+		p.fail("field %q is %s, expected a string: join its items, or name the field %q if each is a right answer",
+			p.fields[key], records.Describe(value), "answers")
 	}
 	return text
 }

@@ -39,9 +39,11 @@ func Texts(texts ...string) []Input {
 	return inputs
 }
 
+const typeInput = "input"
+
 // inputType is the dataset type of records at prediction time, which have one or two texts, but no output. It lists
 // the usual names of the field that holds the text.
-var inputType = datasetType{name: "input", fields: []typeField{
+var inputType = datasetType{name: typeInput, fields: []typeField{
 	{key: keyText, names: []string{
 		"text", "sentence", "content", "review", "prompt", "question", "source", "document", "article", "tokens",
 		"messages", "conversations",
@@ -160,6 +162,11 @@ func (in Input) As(f job.InputFormat) Input {
 		return in
 	}
 
+	// One text can hold several columns only if the user has filled in the template.
+	if len(f.Columns()) > 1 && in.Text2 == "" && f.ColumnTemplate().Matches(in.Text) {
+		return in
+	}
+
 	in.Problem = in.mismatch(f)
 	if in.Problem == "" && f.ColumnTemplate() != "" {
 		text := in.Text
@@ -219,9 +226,9 @@ func (in Input) Prompt(f job.InputFormat) (text string, conversation []chat.Mess
 	case "":
 		return in.Text, nil
 	case job.AlpacaPrompt:
-		return alpacaPrompt(in.Text, input, system), nil
+		return chat.AlpacaPrompt(in.Text, input, cmp.Or(system, f.System)), nil
 	case job.InstructionPrompt:
-		return "", asChat(instructionMessage(in.Text, input))
+		return "", asChat(InstructionMessage(in.Text, input))
 	}
 	return "", asChat(in.Text)
 }

@@ -86,10 +86,10 @@ func (p *rowParser) prompt(x *Example, asChat bool) {
 	system := p.optionalText(keySystem)
 	switch {
 	case asChat || p.typ == TypeChatPreference || p.typ == TypeChatPrompt:
-		x.Messages = p.withHistory(instructionMessage(text, input))
+		x.Messages = p.withHistory(InstructionMessage(text, input))
 	case p.fields[keyPrompt] == "instruction" || p.fields[keyInput] != "":
-		x.Prompt = alpacaPrompt(text, input, system)
-		x.given = instructionMessage(text, input)
+		x.Prompt = chat.AlpacaPrompt(text, input, system)
+		x.given = InstructionMessage(text, input)
 	case system != "":
 		p.fail("field %q has a system message, which a plain text cannot hold: expected type %s", p.fields[keySystem], ForChatModel(p.typ))
 	default:

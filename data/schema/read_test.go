@@ -35,13 +35,13 @@ func TestSchemas(t *testing.T) {
 		{"prompt_completion", `{"prompt":"","response":"b"}`, Example{Type: TypePromptCompletion, Completion: "b"}},
 		{"alpaca", `{"instruction":"Do.","input":"this","output":"Done."}`,
 			Example{
-				Type: TypeAlpaca, Prompt: AlpacaWithInput + "\n\n### Instruction:\nDo.\n\n### Input:\nthis\n\n### Response:\n",
+				Type: TypeAlpaca, Prompt: chat.AlpacaWithInput + "\n\n### Instruction:\nDo.\n\n### Input:\nthis\n\n### Response:\n",
 				Completion: "Done.",
 			}},
 		{"alpaca", `{"instruction":"Do.","input":"","output":"Done.","text":"all of it","history":[]}`,
-			Example{Type: TypeAlpaca, Prompt: AlpacaPlain + "\n\n### Instruction:\nDo.\n\n### Response:\n", Completion: "Done."}},
+			Example{Type: TypeAlpaca, Prompt: chat.AlpacaPlain + "\n\n### Instruction:\nDo.\n\n### Response:\n", Completion: "Done."}},
 		{"alpaca", `{"instruction":"Do.","context":null,"response":"Done."}`,
-			Example{Type: TypeAlpaca, Prompt: AlpacaPlain + "\n\n### Instruction:\nDo.\n\n### Response:\n", Completion: "Done."}},
+			Example{Type: TypeAlpaca, Prompt: chat.AlpacaPlain + "\n\n### Instruction:\nDo.\n\n### Response:\n", Completion: "Done."}},
 		{"alpaca", `{"instruction":"Do.","input":"this","output":"Done.","system":"Be brief."}`,
 			Example{
 				Type: TypeAlpaca, Prompt: "Be brief.\n\n### Instruction:\nDo.\n\n### Input:\nthis\n\n### Response:\n", Completion: "Done.",

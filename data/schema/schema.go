@@ -54,6 +54,9 @@ type Example struct {
 	// on classes, the positive is another text of the same class.
 	Positives, Negatives []string
 
+	// References are all acceptable answers, if the record lists them. The model is trained on the first.
+	References []string
+
 	// Rejected is the worse answer of a preference. The chosen one is Completion, or the last of Messages.
 	Rejected *chat.Message
 
@@ -238,6 +241,8 @@ func (s Schema) Example(r records.Record) (Example, error) {
 	x := Example{Type: s.typ, From: r.From, Continued: r.Continued, Record: r}
 	p := rowParser{Schema: s, row: r}
 	p.row.AllFields = r.AllFields || hasNullProperty(r.Fields[fieldTools])
+	p.references = p.findReferences()
+	x.References = p.references
 
 	s.datasetType().parse(&p, &x)
 	if p.err != nil {

@@ -13,7 +13,7 @@ func (x Example) WithTexts(change func(string) string) Example {
 		*text = change(*text)
 	}
 
-	for _, list := range []*[]string{&x.Positives, &x.Negatives} {
+	for _, list := range []*[]string{&x.Positives, &x.Negatives, &x.References} {
 		*list = slices.Clone(*list)
 		for i, text := range *list {
 			(*list)[i] = change(text)

@@ -1,12 +1,14 @@
 package schema
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"carillon/data/records"
 	"carillon/internal/english"
+	"carillon/job/tasks"
 )
 
 // These keys identify parts of an example. A recipe chooses their fields with the settings "input" and "output".
@@ -184,6 +186,9 @@ func findType(name string) (datasetType, error) {
 		}
 	}
 
+	if advice := tasks.AdviceFor(name); advice != "" {
+		return datasetType{}, errors.New("type: " + advice)
+	}
 	if what, ok := unsupportedTypes[name]; ok {
 		return datasetType{}, fmt.Errorf("type %q is not supported (%s): expected one of %s", name, what, typeNames())
 	}

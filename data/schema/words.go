@@ -1,7 +1,6 @@
 package schema
 
 import (
-	"regexp"
 	"strconv"
 	"strings"
 
@@ -81,22 +80,4 @@ func (p *rowParser) tags() (tags []string) {
 func isNegative(tag string) bool {
 	number, _ := strconv.Atoi(tag)
 	return number < 0
-}
-
-// singleCharacterWords is the class of characters that are each a word by themselves: punctuation and Chinese characters.
-const singleCharacterWords = `[:punct:]\p{P}\p{Han}`
-
-// wordPattern matches one such character, or a run of other characters without white space.
-var wordPattern = regexp.MustCompile(`[` + singleCharacterWords + `]|[^` + singleCharacterWords + `\s\v\x{85}\p{Z}]+`)
-
-// splitWords divides a text into words as BERT's tokenizer does: at white space, and around each punctuation mark and
-// each Chinese character.
-func splitWords(text string) []string { return wordPattern.FindAllString(text, -1) }
-
-// WordsOrSplit returns in.Words if they are set, and otherwise splits in.Text into words.
-func (in Input) WordsOrSplit() []string {
-	if in.Words != nil {
-		return in.Words
-	}
-	return splitWords(in.Text)
 }

@@ -57,7 +57,7 @@ func columnWidth(rows [][]string, column int) int {
 	return width
 }
 
-// Column describes a column of a table with borders.
+// Column describes a column of a table with headings.
 type Column struct {
 	Heading    string
 	AlignRight bool
@@ -65,6 +65,20 @@ type Column struct {
 
 // Bordered draws a table with headings and borders, and wraps long cells. The result has no final newline.
 func Bordered(columns []Column, rows [][]string) string {
+	return newWriter(columns, rows).Render()
+}
+
+// Plain is like Bordered, but returns lines, and separates the columns only by spaces.
+func Plain(columns []Column, rows [][]string) []string {
+	w := newWriter(columns, rows)
+	w.Style().Options = table.OptionsNoBordersAndSeparators
+	w.Style().Box.PaddingLeft = ""
+	w.Style().Box.PaddingRight = strings.Repeat(" ", gap)
+	w.SuppressTrailingSpaces()
+	return strings.Split(w.Render(), "\n")
+}
+
+func newWriter(columns []Column, rows [][]string) table.Writer {
 	w := table.NewWriter()
 	w.SetStyle(table.StyleLight)
 	w.Style().Format.Header = text.FormatDefault
@@ -89,5 +103,24 @@ func Bordered(columns []Column, rows [][]string) string {
 		}
 		w.AppendRow(row)
 	}
-	return w.Render()
+	return w
+}
+
+// Wrap breaks the lines of a text at spaces, and indents the continuations. It leaves a long word, such as a path, whole.
+func Wrap(message string, width int) string {
+	var lines []string
+	for line := range strings.SplitSeq(message, "\n") {
+		words := strings.Split(line, " ")
+
+		current := words[0]
+		for _, word := range words[1:] {
+			if text.StringWidth(current+" "+word) > width {
+				lines = append(lines, current)
+				current = " "
+			}
+			current += " " + word
+		}
+		lines = append(lines, current)
+	}
+	return strings.Join(lines, "\n")
 }

@@ -31,3 +31,10 @@ func TestBordered(t *testing.T) {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
+
+func TestWrapKeepsWordsWhole(t *testing.T) {
+	const want = "one two\n  three\n  /a/very/long/path\n  a   b"
+	if got := Wrap("one two three /a/very/long/path\n  a   b", 10); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

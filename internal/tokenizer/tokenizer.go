@@ -67,6 +67,9 @@ func (t *Tokenizer) Token(id int32) string {
 	return t.tokens[id].name
 }
 
+// IsAdded reports whether a token is one of the added_tokens of tokenizer.json, special or not.
+func (t *Tokenizer) IsAdded(id int32) bool { return t.has(id) && t.tokens[id].added }
+
 // IsSpecial reports whether an id belongs to a special token, which DecodeText omits.
 func (t *Tokenizer) IsSpecial(id int32) bool { return t.has(id) && t.tokens[id].special }
 

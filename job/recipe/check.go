@@ -269,6 +269,8 @@ type choices struct {
 	rare        []string          // supported values that errors do not suggest
 	unsupported []string          // values that only other trainers support
 	spellings   map[string]string // other trainers' values, mapped to Carillon's
+
+	advice func(value string) string // optional: what to do instead of a value, or ""
 }
 
 func oneOf(supported ...string) *choices { return &choices{supported: supported} }
@@ -284,6 +286,8 @@ func (c *choices) problem(value string) string {
 		return "missing; " + expected
 	case slices.Contains(c.unsupported, value):
 		return value + " is not supported yet; " + expected
+	case c.advice != nil && c.advice(value) != "":
+		return c.advice(value)
 	case c.spellings[value] != "":
 		return fmt.Sprintf("%s is spelled %s here", value, c.spellings[value])
 	}

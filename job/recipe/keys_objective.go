@@ -30,7 +30,7 @@ func objectiveKeys() []key {
 }
 
 func taskChoices() *choices {
-	c := &choices{unsupported: []string{"question_ans"}, spellings: map[string]string{}}
+	c := &choices{advice: tasks.AdviceFor, spellings: map[string]string{}}
 	for _, task := range tasks.All() {
 		c.supported = append(c.supported, string(task))
 		for _, alias := range task.Aliases() {

@@ -331,7 +331,7 @@ func TestParseRefuses(t *testing.T) {
 			"r.yaml:4: token_dropout: 0.2 is not supported with task_type masked_lm; it requires",
 		},
 		{small + "sample_packing: true\ntask_type: masked_lm\n", "sample_packing: true is not supported with task_type masked_lm"},
-		{small + "task_type: question_ans\n", "task_type: question_ans is not supported yet"},
+		{small + "task_type: question_ans\n", "task_type: question_ans is text generation here"},
 		{
 			small + "task_type: token_cls\nexcess_length_strategy: drop\n",
 			"drop is not supported with task_type token_cls; this task never truncates",

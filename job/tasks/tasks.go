@@ -209,7 +209,7 @@ var table = []taskRow{
 		output:   TokenClasses,
 		example:  Single,
 		defaults: Defaults{MinSteps: 200},
-		metrics:  []string{"entity_f1", "precision", "recall", "accuracy", "macro_f1", "loss"},
+		metrics:  []string{"entity_f1", "precision", "recall", "accuracy", "macro_f1", "char_span_f1", "loss"},
 		hf:       HFNames{PEFT: "TOKEN_CLS", Class: "ForTokenClassification", Pipeline: "token-classification"},
 		linear:   Logistic,
 		wording:  Wording{Name: "token classification", LossPer: "word", Label: "label", Accuracy: "word accuracy"},

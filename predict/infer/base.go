@@ -51,6 +51,9 @@ func (b *Base) Tokenizer() *tokenizer.Tokenizer { return b.tok }
 // Weights returns the underlying model.Model.
 func (b *Base) Weights() *model.Model { return b.model }
 
+// Dir returns the directory with the model's files.
+func (b *Base) Dir() string { return b.dir }
+
 // slotFor returns the slot for a method and a task, and opens its session if needed.
 func (b *Base) slotFor(settings model.Settings) (*slot, error) {
 	settings = withDefaultMethod(settings)

@@ -102,7 +102,7 @@ func TestAdvice(t *testing.T) {
 			r, err = r.With("task_type=" + string(tt.record.Scores.Task))
 		}
 
-		summary := strings.Join(Summary(&run.Run{Record: tt.record}), "\n")
+		summary := strings.Join(Summary(&run.Run{Record: tt.record}, true), "\n")
 		got := fmt.Sprint(summary, " ", Training{Record: tt.record, Spec: r.Spec(), Curve: steps()}.Advise())
 		if !regexp.MustCompile(tt.want).MatchString(got) {
 			t.Errorf("%s: %q, %v; want %s", tt.name, got, err, tt.want)

@@ -94,9 +94,12 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 		b.WriteString(thresholdUsage(model, name, base))
 	}
 
-	if input.ChatTemplateKwargs != "" {
-		fmt.Fprintf(&b, "\nPass these variables to `apply_chat_template`, or as `chat_template_kwargs` to a server:\n\n    %s\n",
-			input.ChatTemplateKwargs)
+	notes, err := InputNotes(dir)
+	if err != nil {
+		return "", err
+	}
+	if notes != nil {
+		fmt.Fprintf(&b, "\nThe model expects its inputs as they were in training:\n\n    %s\n", strings.Join(notes, "\n    "))
 	}
 
 	if spec.Method != "" {

@@ -27,6 +27,7 @@ type Section struct {
 	Picture  string // if set, Chart is also saved beside the page, as an SVG file with this name
 	Table    *Table
 	Notes    []string // footnotes
+	Brief    *Table   // if set, a terminal shows it instead of Table and Notes
 }
 
 // Table is a table with headings. Texts is the number of leading columns that hold text. The others hold numbers.
@@ -55,24 +56,54 @@ func (t Table) WithoutEmptyColumns() *Table {
 	return &t
 }
 
+// Only returns the table with only the columns that have one of the given headings. These must include all columns of text.
+func (t *Table) Only(headings ...string) *Table {
+	only := &Table{Texts: t.Texts, Rows: make([][]string, len(t.Rows))}
+	for i, heading := range t.Head {
+		if !slices.Contains(headings, heading) {
+			continue
+		}
+
+		only.Head = append(only.Head, heading)
+		for k, row := range t.Rows {
+			only.Rows[k] = append(only.Rows[k], row[i])
+		}
+	}
+	return only
+}
+
+// Compact returns the lines of the table without borders.
+func (t *Table) Compact() []string { return texttable.Plain(t.columns(), t.Rows) }
+
 // String draws the table for a terminal.
-func (t *Table) String() string {
-	var columns []texttable.Column
+func (t *Table) String() string { return texttable.Bordered(t.columns(), t.Rows) }
+
+func (t *Table) columns() (columns []texttable.Column) {
 	for i, heading := range t.Head {
 		columns = append(columns, texttable.Column{Heading: heading, AlignRight: !t.IsText(i)})
 	}
-	return texttable.Bordered(columns, t.Rows)
+	return columns
 }
 
 // String returns the document for a terminal.
-func (d Document) String() string {
+func (d Document) String() string { return d.Wrapped(func(sentence string) string { return sentence }) }
+
+// Wrapped is like String, but applies wrap to all lines outside the tables.
+func (d Document) Wrapped(wrap func(string) string) string {
 	var sections []string
 	for _, s := range d.Sections {
 		lines := append([]string{s.Heading}, s.Text...)
 		for _, warning := range s.Warnings {
 			lines = append(lines, "warning: "+warning)
 		}
-		if s.Table != nil {
+		for i, line := range lines {
+			lines[i] = wrap(line)
+		}
+
+		if s.Brief != nil {
+			lines = append(lines, s.Brief.Compact()...)
+			s.Notes = []string{PageFile + " has more columns."}
+		} else if s.Table != nil {
 			lines = append(lines, s.Table.String())
 		}
 

@@ -14,8 +14,11 @@ import (
 )
 
 // forgettingLines returns a line of scores for each watched file, which is one that the recipe key "watch" names.
-func forgettingLines(r run.Record) (lines []string) {
+func forgettingLines(r run.Record, verbose bool) (lines []string) {
 	for _, f := range r.Forgetting {
+		if !verbose {
+			f.KL = nil
+		}
 		lines = append(lines, fmt.Sprintf("forgetting on %s: %s", watchedName(f), Forgotten(f)))
 	}
 	return lines

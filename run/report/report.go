@@ -112,7 +112,7 @@ func page(r *run.Run, steps run.Curve, timeline run.Timeline, curveHTML, forgett
 		"Machines":        MachineChanges(steps, timeline),
 		"NotReproducible": NotReproducible,
 		"Forgetting":      forgettingHTML,
-		"Forgotten":       forgettingLines(r.Record),
+		"Forgotten":       forgettingLines(r.Record, true),
 		"Took":            time.Duration(r.Seconds * float64(time.Second)).Round(time.Second),
 		"Ended":           r.Ended.Format("2006-01-02 15:04"),
 	}

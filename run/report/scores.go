@@ -70,16 +70,23 @@ func baselineLine(s metrics.Scores) string {
 // Remarks returns lines about the baselines' scores, the decision threshold, and any records that were skipped or
 // truncated.
 func Remarks(s metrics.Scores) (lines []string) {
-	if s.Unknown.Records > 0 {
-		lines = append(lines, unknownLine(s))
-	}
 	if s.Baseline != nil {
 		lines = append(lines, baselineLine(s))
 	}
 	if len(s.TFIDF) > 0 {
 		lines = append(lines, metrics.TFIDF.Name()+": "+formatMetrics(s.Task.Metrics(), s.TFIDF))
 	}
-	lines = append(lines, comparisonLines(s)...)
+	return slices.Concat(lines, comparisonLines(s), caveats(s))
+}
+
+// caveats returns the Remarks that are needed to read the main score.
+func caveats(s metrics.Scores) (lines []string) {
+	if s.Unknown.Records > 0 {
+		lines = append(lines, unknownLine(s))
+	}
+	if f1, ok := s.Values[metrics.CharSpanF1]; ok && f1 != s.Values[metrics.EntityF1] {
+		lines = append(lines, fmt.Sprintf("some entities begin or end inside a word; by characters, their F1 is %.4f", f1))
+	}
 	lines = append(lines, thresholdLines(s)...)
 
 	for _, why := range slices.Sorted(maps.Keys(s.LeftOut)) {

@@ -6,13 +6,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"carillon"
+	"carillon/eval"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/run/report"
 	"carillon/study/trial"
-
-	"github.com/dustin/go-humanize"
 )
 
 // Row is one method, or a baseline to compare with.
@@ -49,8 +50,9 @@ type Row struct {
 	FileBytes       int64    `json:"file_bytes"`           // size of the saved weights
 	Forgetting      *float64 `json:"forgetting,omitempty"` // increase in the loss on the recipe's watch dataset
 
-	changes  []string         // all recipe changes of a trained row
-	outcomes *carillon.Result // the per-example results of the first seed, from all cross-validation folds
+	fingerprint eval.Fingerprint
+	changes     []string         // all recipe changes of a trained row
+	outcomes    *carillon.Result // the per-example results of the first seed, from all cross-validation folds
 }
 
 // setScore sets the quality to the mean of the seeds' scores.
@@ -58,6 +60,7 @@ func (r *Row) setScore(seeds ...trial.Score) {
 	mean := trial.MeanOverSeeds(seeds)
 	r.Headline = mean.Headline
 	r.Loss = mean.Loss
+	r.fingerprint = mean.Fingerprint
 	r.outcomes = mean.Outcomes
 	r.Quality = mean.Value
 	r.Low = mean.Low
@@ -69,7 +72,7 @@ func (r *Row) setScore(seeds ...trial.Score) {
 }
 
 func (r Row) score() trial.Score {
-	s := trial.Score{Headline: r.Headline, Loss: r.Loss, Outcomes: r.outcomes}
+	s := trial.Score{Headline: r.Headline, Loss: r.Loss, Outcomes: r.outcomes, Fingerprint: r.fingerprint}
 	s.Estimate = metrics.Estimate{Value: r.Quality, Low: r.Low, High: r.High}
 	return s
 }
@@ -112,6 +115,21 @@ func (t Table) best() (best Row, ok bool) {
 	return slices.MaxFunc(trained, t.compare), true
 }
 
+// checkComparable returns an error if a method's score was not measured like that of the first row. A soft prompt, for example, leaves
+// less of the context for long records.
+func (t Table) checkComparable(score trial.Score) error {
+	i := slices.IndexFunc(t.Rows, func(r Row) bool { return r.outcomes != nil })
+	if i < 0 {
+		return nil
+	}
+
+	if err := score.CheckComparable(t.Rows[i].score(), t.metric); err != nil {
+		return fmt.Errorf("it is not ranked against %s: %w; a sequence_len that all methods have room for avoids this",
+			t.Rows[i].Method, err)
+	}
+	return nil
+}
+
 func newTable(task tasks.Task, m metrics.Metric, warnings []string) Table {
 	return Table{
 		Metric:         m.Name,
@@ -144,6 +162,9 @@ func (t Table) Document() report.Document {
 		if r.Failed != "" {
 			advice.Warnings = append(slices.Clip(advice.Warnings), r.Method+" has failed: "+r.Failed)
 		}
+		if r.Headline.Mark() != "" && !r.Baseline && r.Method != t.Advice.Method {
+			advice.Warnings = append(slices.Clip(advice.Warnings), r.Method+" "+r.Headline.Mark())
+		}
 	}
 
 	isRecommended := func(r Row) bool { return r.Method == t.Advice.Method && r.Headline.Metric != "" }
@@ -162,14 +183,23 @@ func (t Table) Document() report.Document {
 		advice.Text = append(advice.Text, "The recipe of the best trained method is "+t.Recipe)
 	}
 
-	results := report.Section{Chart: t.chart(), Picture: "methods.svg", Table: out.WithoutEmptyColumns(), Notes: legend}
+	results := report.Section{Chart: t.chart(), Picture: "methods.svg", Table: out.WithoutEmptyColumns()}
+	results.Brief = results.Table.Only("method", "trainable", t.Metric, "time", "memory", "size")
+	for _, heading := range results.Table.Head {
+		if text, ok := legend[heading]; ok {
+			results.Notes = append(results.Notes, heading+": "+text)
+		}
+	}
 	return report.Document{Title: "Methods compared", Sections: []report.Section{results, advice}}
 }
 
-var legend = []string{
-	"+-: half the spread of several seeds; gap: validation loss minus training loss, large if a model overfits; " +
-		"forgets: by how much the loss on the watched text has grown",
-	"rate: the learning rate; merges: the result can become an ordinary model, as vLLM, llama.cpp and Ollama need",
+// legend explains columns, by their headings.
+var legend = map[string]string{
+	"+-":      "half the spread of several seeds",
+	"gap":     "validation loss minus training loss, large if a model overfits",
+	"forgets": "by how much the loss on the watched text has grown",
+	"rate":    "the learning rate",
+	"merges":  "the result can become an ordinary model, as vLLM, llama.cpp and Ollama need",
 }
 
 // chart plots the quality of each row. The baselines are drawn pale.
@@ -212,7 +242,7 @@ func (t Table) columns(r Row) []column {
 
 	return []column{
 		{"method", true, r.Method},
-		{"trainable", r.Trainable > 0, fmt.Sprint(r.Trainable)},
+		{"trainable", r.Trainable > 0, humanize.Comma(int64(r.Trainable))},
 		{"%", r.Fraction > 0, fmt.Sprintf("%.3f", 100*r.Fraction)},
 		{t.Metric, true, format(r.Quality)},
 		{"95 % interval", r.Low < r.High, fmt.Sprintf("%s to %s", format(r.Low), format(r.High))},
@@ -221,9 +251,9 @@ func (t Table) columns(r Row) []column {
 		{"steps", r.Steps > 0, fmt.Sprint(r.Steps)},
 		{"time", r.Seconds > 0, duration.String()},
 		{t.speedUnit(), r.TokensPerSecond > 0, fmt.Sprintf("%.0f", r.TokensPerSecond)},
-		{"peak memory", r.PeakBytes > 0, humanize.Bytes(uint64(r.PeakBytes))},
+		{"memory", r.PeakBytes > 0, humanize.Bytes(uint64(r.PeakBytes))},
 		{"sent per step", r.BytesPerStep > 0, humanize.Bytes(uint64(r.BytesPerStep))},
-		{"file", r.FileBytes > 0, humanize.Bytes(uint64(r.FileBytes))},
+		{"size", r.FileBytes > 0, humanize.Bytes(uint64(r.FileBytes))},
 		{"forgets", r.Forgetting != nil, fmt.Sprintf("%+.3f", valueOrZero(r.Forgetting))},
 		{"rate", r.LearningRate > 0, fmt.Sprintf("%.2g", r.LearningRate)},
 		{"merges", !r.Baseline, merges},

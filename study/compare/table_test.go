@@ -182,8 +182,13 @@ func TestTableHasEveryColumn(t *testing.T) {
 	}
 
 	b := table.Document()
+	if want := "method  trainable  accuracy  time   memory  size\n"; !strings.Contains(b.String(), want) {
+		t.Errorf("no %q in\n%s", want, b.String())
+	}
+
+	b.Sections[0].Brief = nil // This leaves the report's table.
 	for _, want := range []string{
-		"1024", "1.000", "0.8500", "0.0100", "+0.100", "12.3s", "5000", "300 MB", "1.5 kB", "4.1 kB", "+0.030", "multi-task",
+		"1,024", "1.000", "0.8500", "0.0100", "+0.100", "12.3s", "5000", "300 MB", "1.5 kB", "4.1 kB", "+0.030", "multi-task",
 		"needs 40 GB", "warning: few examples", "Take lora",
 	} {
 		if !strings.Contains(b.String(), want) {
@@ -201,13 +206,15 @@ func TestARowThatHasLearnedNothingIsNotTheCheapChoice(t *testing.T) {
 	if got := table.advise(); got.Method != "full" {
 		t.Errorf("%+v, want full", got)
 	}
+	if text := table.Document().String(); !strings.Contains(text, "warning: prompt has learned nothing") {
+		t.Errorf("no warning in\n%s", text)
+	}
 
 	table = tableOf(metrics.Accuracy, constant)
 	table.Advice = table.advise()
-	for _, want := range []string{"has learned nothing │", "warning: prompt is recommended, but the model has learned nothing"} {
-		if text := table.Document().String(); !strings.Contains(text, want) {
-			t.Errorf("no %q in\n%s", want, text)
-		}
+	const want = "warning: prompt is recommended, but the model has learned nothing"
+	if text := table.Document().String(); !strings.Contains(text, want) {
+		t.Errorf("no %q in\n%s", want, text)
 	}
 }
 
@@ -220,5 +227,21 @@ func TestCheapestDoesNotDependOnTheOrder(t *testing.T) {
 		if got := cheapest(rows).Method; got != "middle" {
 			t.Errorf("the cheapest of %v is %s, want middle", rows, got)
 		}
+	}
+}
+
+func TestAMethodThatIsScoredOnOtherRecordsIsNotRanked(t *testing.T) {
+	first := Row{Method: "lora", outcomes: &eval.Result{}, fingerprint: eval.Fingerprint{Records: "all"}}
+	table := tableOf(metrics.Accuracy, first)
+
+	score := first.score()
+	score.Fingerprint.Tokens = "others"
+	if err := table.checkComparable(score); err != nil {
+		t.Errorf("the accuracy does not depend on the tokens, but: %v", err)
+	}
+
+	score.Fingerprint.Records = "the short ones"
+	if err := table.checkComparable(score); err == nil || !strings.Contains(err.Error(), "not ranked against lora") {
+		t.Errorf("other records: %v", err)
 	}
 }

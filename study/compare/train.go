@@ -30,6 +30,9 @@ func (c *comparison) train(ctx context.Context, v variant) (row Row, err error) 
 		if err != nil {
 			return row, err
 		}
+		if err := c.table.checkComparable(r.Score); err != nil {
+			return row, err
+		}
 		if err := row.add(r); err != nil {
 			return row, err
 		}

@@ -162,12 +162,6 @@ func (t *Table) warnings() (all []string) {
 	for _, r := range t.Rows {
 		if r.Failed != "" {
 			all = append(all, r.Trial+" has failed: "+r.Failed)
-			continue
-		}
-		if n := r.last().Examples; n != best.Examples {
-			all = append(all,
-				fmt.Sprintf("%s is scored on %d examples and the winner on %d, so their scores cannot be compared",
-					r.Trial, n, best.Examples))
 		}
 	}
 

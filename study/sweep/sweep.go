@@ -251,6 +251,9 @@ func (s *sweep) advance(ctx context.Context, row *Row, rung int) error {
 	case err != nil:
 		return fmt.Errorf("%s: %w", row.Trial, err)
 	default:
+		if err := s.table.checkComparable(row, r.Score); err != nil {
+			return err
+		}
 		row.add(r)
 	}
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"carillon"
+	"carillon/job"
 	"carillon/metrics"
 	"carillon/study/trial"
 )
@@ -104,6 +105,19 @@ func (r *Row) describe(m metrics.Metric) string {
 	return fmt.Sprintf("%s, %s: %s", r.Trial, r.name(), cmp.Or(r.Failed, outcome))
 }
 
+// checkComparable returns an error if a trial's score was not measured like those that the table has.
+func (t *Table) checkComparable(row *Row, score trial.Score) error {
+	for _, other := range t.Rows {
+		if len(other.Rungs) == 0 {
+			continue
+		}
+		if err := other.last().CheckComparable(score, metrics.Named(t.Metric)); err != nil {
+			return job.BadInput(fmt.Errorf("the trials with %s and with %s are not ranked: %w", other.name(), row.name(), err))
+		}
+	}
+	return nil
+}
+
 // entrants returns the trials that train in a rung: the best of the previous rung. Ties go to the earlier trial.
 func (t *Table) entrants(rung int) (rows []*Row) {
 	for i := range t.Rows {
@@ -142,7 +156,7 @@ func (t *Table) orderAt(rung int) func(a, b Stage) int {
 	best := slices.MinFunc(stages, byScore)
 	return func(a, b Stage) int {
 		if best.Contains(a.Value) && best.Contains(b.Value) {
-			return cmp.Or(cmp.Compare(a.Loss, b.Loss), byScore(a, b))
+			return cmp.Or(a.CompareLoss(b.Score), byScore(a, b))
 		}
 		return byScore(a, b)
 	}

@@ -19,6 +19,8 @@ type Score struct {
 	Folds []float64 `json:"folds,omitempty"`
 	Loss  float64   `json:"validation_loss"`
 
+	Fingerprint eval.Fingerprint `json:"fingerprint"`
+
 	Outcomes *carillon.Result `json:"-"` // the pooled evaluations of all folds, or nil
 }
 
@@ -30,6 +32,7 @@ func scoreOf(m metrics.Metric, folds []*carillon.Result) (s Score, err error) {
 		return s, planError{error: fmt.Errorf("the validation examples give no %s", m.Name)}
 	}
 
+	s.Fingerprint = s.Outcomes.Fingerprint()
 	s.Loss = s.Outcomes.Scores().Values[metrics.Loss]
 	s.Estimate, s.Folds = eval.OverFolds(m, s.Estimate, folds)
 	return s, nil
@@ -41,7 +44,7 @@ func MeanOverSeeds(seeds []Score) Score {
 		return seeds[0]
 	}
 
-	mean := Score{Outcomes: seeds[0].Outcomes}
+	mean := Score{Outcomes: seeds[0].Outcomes, Fingerprint: seeds[0].Fingerprint}
 	var headlines []metrics.Headline
 	for _, s := range seeds {
 		headlines = append(headlines, s.Headline)
@@ -57,8 +60,31 @@ func (s Score) Compare(other Score, m metrics.Metric) int {
 	return cmp.Or(
 		other.diverged()-s.diverged(),
 		cmp.Compare(m.Gain(s.Value, other.Value), 0),
-		cmp.Compare(other.Loss, s.Loss),
+		other.CompareLoss(s),
 	)
+}
+
+// CompareLoss orders scores by their validation loss, the lowest first. Losses on different tokens count as equal.
+func (s Score) CompareLoss(other Score) int {
+	if s.Fingerprint != other.Fingerprint {
+		return 0
+	}
+	return cmp.Compare(s.Loss, other.Loss)
+}
+
+// CheckComparable returns an error if two scores were not measured alike, and so cannot be ranked by the metric.
+func (s Score) CheckComparable(other Score, m metrics.Metric) error {
+	isPerToken := m.Key == metrics.Loss || m.Key == metrics.Perplexity
+
+	switch {
+	case s.Fingerprint.Records != other.Fingerprint.Records:
+		return fmt.Errorf("they are measured on different records (%d and %d), so their scores cannot be compared",
+			s.Examples, other.Examples)
+	case isPerToken && s.Fingerprint.Tokens != other.Fingerprint.Tokens:
+		return fmt.Errorf("their losses are measured on different tokens, and cannot be compared: choose a metric such as %s or %s",
+			metrics.RougeL, metrics.BitsPerByte)
+	}
+	return nil
 }
 
 // diverged returns 1 if the model has diverged, and 0 otherwise.

@@ -15,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -180,7 +181,18 @@ func (s *Series) train(ctx context.Context, p *carillon.Plan, until float64) (r 
 		}
 		return r, nil, fmt.Errorf("%s is not evaluated: %s", r.Dir, r.NotEvaluated)
 	}
-	return r, outcomes, nil
+
+	// The run has scored itself by its own loss, which may count other tokens than the recipe's.
+	hasValidationSet := outcomes != nil || p.Spec.TestDatasets != nil
+	if hasValidationSet && !reflect.DeepEqual(p.Spec, s.scoring(p)) {
+		outcomes, err = s.Evaluate(ctx, p, r.Export, eval.Options{})
+	}
+	return r, outcomes, err
+}
+
+// scoring returns the settings with which a trial is evaluated.
+func (s *Series) scoring(p *carillon.Plan) job.Spec {
+	return eval.ScoredLike(p.Spec, s.Plan.Spec)
 }
 
 // resumeIfBegun sets p.Resume if the plan's output directory holds a run. It returns that run, or an empty one.
@@ -226,7 +238,7 @@ func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o
 	if err != nil {
 		return nil, err
 	}
-	validation, err := eval.Validation(corpus, p.Spec)
+	validation, err := eval.Validation(corpus, s.scoring(p))
 	if err != nil {
 		return nil, err
 	}

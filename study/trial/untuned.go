@@ -13,7 +13,7 @@ import (
 // Untuned evaluates a plan's base model, before any fine-tuning, on the plan's validation set. The result is cached,
 // and shared by plans that differ only in settings that do not affect it, such as the learning rate.
 func (s *Series) Untuned(ctx context.Context, p *carillon.Plan) (*carillon.Result, error) {
-	spec := p.Spec
+	spec := s.scoring(p)
 	key, err := json.Marshal([]any{
 		spec.BaseModel, spec.BaseBits(), spec.Fold, spec.Input, p.Report().ValidationTokens,
 		spec.TaskType, spec.Beta, spec.RPOAlpha, spec.SimPOGamma, spec.Graders, spec.Temperature, spec.Pooling,

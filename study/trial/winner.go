@@ -47,7 +47,7 @@ func (s *Series) TrainWinner(ctx context.Context, changes []string) (dir string,
 	if err != nil {
 		return p.Spec.OutputDir, nil, err
 	}
-	if p.Spec.TestDatasets == nil {
+	if p.Spec.TestDatasets == nil || outcomes == nil { // Planning has warned if no test record fits.
 		return p.Spec.OutputDir, nil, nil
 	}
 

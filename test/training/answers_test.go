@@ -107,7 +107,7 @@ func TestTheGraderProgramOfARunNeedsConsent(t *testing.T) {
 	must(0, os.WriteFile(script, []byte("#!/bin/sh\ntouch "+trace+"\nsed 's/.*/-3/'\n"), 0o644))
 
 	r := trained(t, must(graded.recipe(t, test, "max_steps=1").With("graders=[{type: program, program: "+script+"}]")))
-	text := strings.Join(append(report.Summary(r), r.Warnings...), "\n")
+	text := strings.Join(append(report.Summary(r, true), r.Warnings...), "\n")
 	if !strings.Contains(text, "validation reward -3.0000") || !strings.Contains(text, "no signal") || strings.Contains(text, "loss") {
 		t.Errorf("want the reward, a warning, and no loss:\n%s", text)
 	}

@@ -34,7 +34,7 @@ func TestProgramInAnotherModule(t *testing.T) {
 	cmd.Dir = "../.."
 	cmd.Env = append(os.Environ(), "HF_HUB_OFFLINE=1")
 	out, err := cmd.CombinedOutput()
-	const want = `^sha256 [0-9a-f]{64}, validation accuracy 0\.\d+\naccuracy [01]\.\d+ on 300 mails\nclass: \w+\n$`
+	const want = `^sha256 [0-9a-f]{64}, validation accuracy 0\.\d+\naccuracy [01]\.\d+ on 750 mails\nclass: \w+\n$`
 	if !regexp.MustCompile(want).Match(out) {
 		t.Errorf("%v, it printed:\n%s\nwant only %s", err, out, want)
 	}

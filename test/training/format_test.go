@@ -36,7 +36,7 @@ func scriptedChatModel(t *testing.T, script string) string {
 // recipeOfRecord returns a job of one step, whose training and validation data are one record.
 func recipeOfRecord(t *testing.T, base, record string, set ...string) carillon.Recipe {
 	dir := t.TempDir()
-	path := filepath.Join(dir, "data.jsonl")
+	path := filepath.Join(dir, "data.json")
 	must(0, os.WriteFile(path, []byte(record), 0o644))
 
 	text := fmt.Sprintf("{base_model: %q, datasets: [{path: %q}], test_datasets: [{path: %[2]q}], output_dir: %q, "+

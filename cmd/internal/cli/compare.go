@@ -3,10 +3,12 @@ package cli
 import (
 	"strings"
 
+	"al.essio.dev/pkg/shellescape"
 	"github.com/spf13/cobra"
 
 	"carillon"
 	"carillon/job"
+	"carillon/run"
 	"carillon/study/compare"
 	"carillon/study/trial"
 )
@@ -28,14 +30,10 @@ func compareCommand() *cobra.Command {
 		Long: `Trains the recipe's base model on the recipe's data with several methods (full, lora, prefix,
 ...), and prints a table of their quality and cost. For comparison the table begins with
 baselines that need no training: for text the base model itself, otherwise the best constant
-answer, and for classes a bag of words. Then it recommends a method, and says why. In the table:
+answer, and for classes a bag of words. Then it recommends a method, and says why.
 
-  +-       half the difference between the best and the worst run (with --seeds)
-  gap      validation loss minus training loss: a large gap means overfitting
-  forgets  how much the loss on the watched text has increased (catastrophic forgetting)
-  rate     the learning rate
-  merges   the result can be merged into a full model, as vLLM, llama.cpp and Ollama need
-  note     the model has learned nothing, or has diverged
+The table has each method's trainable parameters, score, time, peak memory and file size.
+report.html adds the intervals, the speed, the overfitting and the forgetting.
 
 The recipe's own method uses the recipe's settings, the others their defaults, also for the
 learning rate. Data, steps, batch size and seed are the recipe's for all. --set key=value
@@ -53,7 +51,13 @@ method is scored with its best checkpoint. That checkpoint was chosen on the sam
 data, so the score is slightly optimistic.`,
 		Example: `  carillon compare recipe.yaml --method full,lora,prefix --seeds 3 --time-limit 10m
   carillon compare recipe.yaml --set lora:learning_rate=3e-3 --set prefix:num_epochs=10`,
-		Args: oneRecipe,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 1 && run.Is(args[1]) {
+				return usage(cmd, "compare trains several methods; to compare finished runs, use carillon eval %s",
+					shellescape.QuoteCommand(args))
+			}
+			return oneRecipe(cmd, args)
+		},
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
 
@@ -68,6 +72,7 @@ data, so the score is slightly optimistic.`,
 	f.recipeFlags.add(cmd)
 	flags.Lookup("set").Usage = "change a key of the recipe: `key=value` for all methods, method:key=value for one; may be repeated"
 	f.envFlags.add(cmd)
+	f.addVerbose(cmd)
 	f.trials.add(cmd, "the recipe's output_dir followed by -compare, and a number if that exists")
 	return cmd
 }

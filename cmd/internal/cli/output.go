@@ -69,3 +69,11 @@ func printList(cmd *cobra.Command, items []string) error {
 	}
 	return printResult(cmd, items, text.String())
 }
+
+// wrapFor breaks a sentence between its words if w is a terminal. Scripts get each message on one line.
+func wrapFor(w io.Writer, sentence string) string {
+	if !isTerminal(w) {
+		return sentence
+	}
+	return texttable.Wrap(sentence, widthOf(w))
+}

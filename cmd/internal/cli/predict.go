@@ -6,11 +6,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"unicode"
 
+	"al.essio.dev/pkg/shellescape"
 	"github.com/spf13/cobra"
 
 	"carillon"
 	"carillon/data/records"
+	"carillon/run"
 )
 
 // predictFlags are the flags of `carillon predict`.
@@ -81,6 +84,12 @@ func (f predictFlags) run(cmd *cobra.Command, model string, args []string) error
 	defer m.Close()
 
 	warnOfGenerationFlags(cmd, env, m.Task)
+	hasSpace := func(arg string) bool { return strings.ContainsFunc(arg, unicode.IsSpace) }
+	if len(args) > 2 && !slices.ContainsFunc(args, hasSpace) {
+		env.Emit(run.Warning{Text: fmt.Sprintf("these are %d texts of one word each; for one text, quote it: %s",
+			len(args), shellescape.Quote(strings.Join(args, " ")))})
+	}
+
 	inputs, err := streamInputs(cmd, m, data, args)
 	if err != nil {
 		return err

@@ -157,7 +157,7 @@ func publishedFiles() []publishedFile {
 			}) + "\n  ],\n  \"version\": \"1.1\"\n}\n",
 		},
 		{
-			name: "SQuAD 2 from the Hub", path: "squad.jsonl", base: "chat", reads: "80 instruction context,question -> answer",
+			name: "SQuAD 2 from the Hub", path: "squad.jsonl", base: "chat", reads: "120 instruction context,question -> answer",
 			text: each("\n", func(i int) string {
 				answers := []string{`[], "answer_start": []`, `["day {N}"], "answer_start": [4]`, `["a {N}", "a"], "answer_start": [1, 4]`}
 				return filled(`{"id": "56be{N}", "context": "{S}", "question": "{S}?", "answers": {"text": `+answers[i%3]+"}}", i)

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -105,10 +106,37 @@ func (f recipeFlags) newPlan(cmd *cobra.Command, env carillon.Env, file string) 
 }
 
 func (f recipeFlags) planOf(cmd *cobra.Command, env carillon.Env, recipe carillon.Recipe) (*carillon.Plan, error) {
+	makePlan := carillon.NewPlan
 	if f.weightsOptional {
-		return carillon.PreviewPlan(cmd.Context(), env, recipe)
+		makePlan = carillon.PreviewPlan
 	}
-	return carillon.NewPlan(cmd.Context(), env, recipe)
+	return planUntilInterrupted(cmd, func() (*carillon.Plan, error) { return makePlan(cmd.Context(), env, recipe) })
+}
+
+// planUntilInterrupted abandons the planning if it does not end soon after Ctrl-C, as while it parses one huge record. That is safe,
+// because planning writes only to the download cache, and the process is about to exit.
+func planUntilInterrupted(cmd *cobra.Command, makePlan func() (*carillon.Plan, error)) (*carillon.Plan, error) {
+	const grace = 500 * time.Millisecond
+
+	var p *carillon.Plan
+	var err error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		p, err = makePlan()
+	}()
+
+	select {
+	case <-done:
+		return p, err
+	case <-cmd.Context().Done():
+	}
+
+	select {
+	case <-done:
+	case <-time.After(grace):
+	}
+	return nil, cmd.Context().Err()
 }
 
 func loadRecipe(path string) (carillon.Recipe, error) {

@@ -121,7 +121,7 @@ func (f runFlags) planOrResume(
 	cmd *cobra.Command, env carillon.Env, recipe carillon.Recipe, runner carillon.Runner,
 ) (*carillon.Plan, error) {
 	if f.resume {
-		return carillon.Resume(cmd.Context(), env, recipe, runner)
+		return planUntilInterrupted(cmd, func() (*carillon.Plan, error) { return carillon.Resume(cmd.Context(), env, recipe, runner) })
 	}
 	return f.planOf(cmd, env, recipe)
 }
@@ -199,7 +199,7 @@ func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, store string) (err 
 		_, err = fmt.Fprintf(w, "stopped after step %d; continue with: %s %s --resume\n",
 			r.Steps, sameCommand(cmd), shellescape.Quote(r.Dir))
 	default:
-		_, err = io.WriteString(w, describeResult(cmd, r, store))
+		_, err = io.WriteString(w, f.describeResult(cmd, r, store))
 		isFarWorse := r.Scores != nil && r.Scores.Main().Standing == metrics.FarWorse
 		if !isFarWorse {
 			cmd.PrintErrf("use it: %s\n", useCommand(r))
@@ -214,19 +214,20 @@ func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, store string) (err 
 }
 
 // describeResult summarizes a finished run's result and scores, and suggests what to try if they are poor.
-func describeResult(cmd *cobra.Command, r *carillon.Run, store string) string {
-	lines := report.Summary(r)
-	if r.Scores != nil && wantsColor(cmd) {
-		for i, line := range lines {
-			if line == r.Scores.Main().String() || line == r.Scores.Verdict() {
-				lines[i] = text.Bold.Sprint(line)
-			}
+func (f runFlags) describeResult(cmd *cobra.Command, r *carillon.Run, store string) string {
+	w := cmd.OutOrStdout()
+
+	lines := report.Summary(r, f.verbose)
+	for i, line := range lines {
+		lines[i] = wrapFor(w, line)
+		if r.Scores != nil && wantsColor(cmd) && strings.HasPrefix(line, r.Scores.Strongest().Claim()) {
+			lines[i] = text.Bold.Sprint(lines[i])
 		}
 	}
 
 	for i, a := range r.AllAdvice() {
 		if len(a.Set) == 0 && a.Command == nil {
-			lines = append(lines, a.Text)
+			lines = append(lines, wrapFor(w, a.Text))
 			continue
 		}
 
@@ -234,7 +235,7 @@ func describeResult(cmd *cobra.Command, r *carillon.Run, store string) string {
 		if a.Command != nil {
 			command = cmd.Root().Name() + " " + shellescape.QuoteCommand(a.Command)
 		}
-		lines = append(lines, a.Text+":", "  "+command)
+		lines = append(lines, wrapFor(w, a.Text+":"), "  "+command)
 	}
 	return strings.Join(lines, "\n") + "\n"
 }

@@ -74,7 +74,9 @@ func (f trialFlags) run(cmd *cobra.Command, e envFlags, r recipeFlags, file stri
 	if err != nil {
 		return sayHowToContinue(cmd, err)
 	}
-	return printResult(cmd, table, table.Document().String())
+
+	wrap := func(sentence string) string { return wrapFor(cmd.OutOrStdout(), sentence) }
+	return printResult(cmd, table, table.Document().Wrapped(wrap))
 }
 
 func (f trialFlags) check(cmd *cobra.Command) error {

@@ -112,7 +112,7 @@ func (v *view) printDetail(message, summary string) {
 	}
 
 	if v.brief {
-		message = summary
+		message = wrapFor(v.w, summary)
 	}
 	if message != "" {
 		fmt.Fprintln(v.w, message)

@@ -34,6 +34,14 @@ type Entry struct {
 	Encoder bool // whether this is a base model that cannot generate text
 }
 
+// Generates reports whether the model answers with text, as far as that is known without loading it.
+func (e Entry) Generates() bool {
+	if r := run.Around(e.Path); r != nil {
+		return r.Task.Generates()
+	}
+	return !e.Encoder
+}
+
 // Catalog holds the models of a server. It is safe for concurrent use.
 type Catalog struct {
 	// Missing is an optional fallback for a model id that is not listed, such as that of a job's checkpoint. It

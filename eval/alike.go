@@ -1,0 +1,54 @@
+package eval
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"math"
+	"path/filepath"
+	"strings"
+
+	"carillon/job"
+	"carillon/job/tasks"
+)
+
+// ScoredLike returns a job's settings for an evaluation whose loss is defined as in another job of the same task. The model keeps its
+// own prompts, and a model that reads a text without a loss on it also keeps its truncation.
+func ScoredLike(spec, other job.Spec) job.Spec {
+	spec.Input.TrainOnInputs = other.Input.TrainOnInputs
+	spec.Input.MaskHistory = other.Input.MaskHistory
+	spec.Input.MLMProbability = other.Input.MLMProbability
+	spec.Input.MaxTargetLength = other.Input.MaxTargetLength
+	spec.ExcessLengthStrategy = other.ExcessLengthStrategy
+
+	spec.Beta = other.Beta
+	spec.RPOAlpha = other.RPOAlpha
+	spec.SimPOGamma = other.SimPOGamma
+	spec.Graders = other.Graders
+
+	if spec.TaskType.Output() == tasks.NextTokens && spec.Input.MaxLength != other.Input.MaxLength {
+		spec.Input.MaxLength = cmp.Or(other.Input.MaxLength, math.MaxInt32) // 0 would select the model's own limit.
+	}
+	return spec
+}
+
+// Fingerprint identifies what a result was measured on. Two results' scores can be compared only if Records are equal, and their losses
+// only if Tokens are equal too.
+type Fingerprint struct {
+	Records string `json:"records"` // a hash of the measured records' positions and right answers
+	Tokens  string `json:"tokens"`  // a hash of how many tokens and bytes have a loss in each
+}
+
+// Fingerprint returns what the result was measured on.
+func (r *Result) Fingerprint() Fingerprint {
+	records := sha256.New()
+	tokens := sha256.New()
+	for _, o := range r.measured() {
+		x := o.Example
+		_, _, answer, _ := x.Question()
+
+		fmt.Fprintln(records, filepath.Base(x.From), strings.TrimSpace(answer), x.Label, x.Labels, x.Value)
+		fmt.Fprintln(tokens, o.Tokens, o.Bytes)
+	}
+	return Fingerprint{Records: fmt.Sprintf("%.8x", records.Sum(nil)), Tokens: fmt.Sprintf("%.8x", tokens.Sum(nil))}
+}

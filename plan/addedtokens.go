@@ -1,0 +1,98 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"carillon/data/schema"
+	"carillon/internal/tokenizer"
+	"carillon/job"
+	"carillon/job/tasks"
+	"carillon/metrics"
+	"carillon/model"
+)
+
+// checkAddedTokens returns an error if the job has a loss on an added token that its model could never generate.
+func (p *Plan) checkAddedTokens(tok *tokenizer.Tokenizer) error {
+	if !p.Spec.TaskType.PredictsTokens() {
+		return nil
+	}
+
+	var names []string
+	var first string
+	targets := p.addedTargets(tok)
+	for _, id := range slices.Sorted(maps.Keys(targets)) {
+		if model.CannotLearnToken(model.SettingsOf(p.Spec), id) {
+			names = append(names, tok.Token(id))
+			first = cmp.Or(first, targets[id])
+		}
+	}
+	if names == nil {
+		p.noteSpecialTargets(tok, slices.Sorted(maps.Keys(targets)))
+		return nil
+	}
+
+	traits := model.Traits(p.Spec.BaseModel)
+	fix := fmt.Sprintf("lora.modules_to_save: [%s, %s]", traits.Table[strings.LastIndex(traits.Table, ".")+1:], traits.LMHead)
+	if p.Spec.LoRA == nil {
+		fix = "method: lora and " + fix
+	}
+
+	return fmt.Errorf("%s: the base model has never learned the added tokens %s, and this job leaves their embeddings frozen: "+
+		"set %s, or train all weights", first, metrics.QuoteSome(names), fix)
+}
+
+// noteSpecialTargets warns of special tokens that the records' own answers have, because no decoded answer will show them.
+func (p *Plan) noteSpecialTargets(tok *tokenizer.Tokenizer, targets []int32) {
+	var names []string
+	for _, id := range targets {
+		name := tok.Token(id)
+		hasToken := func(x schema.Example) bool {
+			_, _, answer, _ := x.Question()
+			return strings.Contains(job.WithoutReasoning(answer), name)
+		}
+
+		if tok.IsSpecial(id) && !slices.Contains(tok.StopTokens(), id) && slices.ContainsFunc(p.corpus.Examples(), hasToken) {
+			names = append(names, name)
+		}
+	}
+
+	if names != nil {
+		p.warn(fmt.Sprintf("the answers have the special tokens %s, which predict, eval and serve omit, as vLLM and llama.cpp do: "+
+			"to see and to score them, add them to the base model as ordinary tokens (add_tokens)", metrics.QuoteSome(names)))
+	}
+}
+
+// addedTargets returns the added tokens that have a loss in training, each with the first record that has it. As in hasUntrainedEnd,
+// the EOS token is assumed to be trained.
+func (p *Plan) addedTargets(tok *tokenizer.Tokenizer) map[int32]string {
+	task := p.Spec.TaskType
+	eos, _ := tok.EOS()
+	unknown, _ := tok.UNK() // It has its own warning.
+
+	targets := map[int32]string{}
+	for x, from := range p.Rows() {
+		if x.Validation || task == tasks.GRPO {
+			continue
+		}
+
+		for _, row := range x.Rows(task) {
+			labels := row.Labels
+			if labels == nil {
+				labels = row.Tokens
+			}
+
+			for _, id := range labels {
+				// The BOS token of a text is never predicted, and masking spares special tokens.
+				isMarkup := tok.IsSpecial(id) && (task == tasks.MaskedLM || tok.Token(id) == tok.SpecialText("bos_token"))
+				if tok.IsAdded(id) && id != eos && id != unknown && !isMarkup && targets[id] == "" {
+					targets[id] = from[0]
+				}
+			}
+		}
+	}
+	return targets
+}

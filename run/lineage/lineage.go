@@ -1,0 +1,191 @@
+// Package lineage follows a model back through the runs that have trained it, so that it is not scored on their training examples
+// unnoticed. It reads the runs' datasets, because an exported model holds nothing of its records.
+package lineage
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"carillon/data"
+	"carillon/data/schema"
+	"carillon/export"
+	"carillon/internal/hub"
+	"carillon/job"
+	"carillon/job/recipe"
+	"carillon/job/tasks"
+	"carillon/run"
+)
+
+// splitKeys choose the validation set, together with split_seed.
+var splitKeys = []string{"val_set_size", "test_datasets", "num_folds", "fold"}
+
+// Inherit completes a recipe that starts from the result of a run, as its init_from or its base_model. It replaces a run's directory
+// by that of the result, and adds the keys that keep the run's validation set, unless the recipe has its own. It also returns those
+// keys, as key=value.
+func Inherit(r recipe.Recipe) (_ recipe.Recipe, inherited []string, _ error) {
+	spec := r.Spec()
+	parent := runOf(cmp.Or(spec.InitFrom, spec.BaseModel))
+	if parent == nil {
+		return r, nil, nil
+	}
+
+	var changes []string
+	if run.Is(spec.InitFrom) {
+		result, err := parent.Result()
+		if err != nil {
+			return r, nil, fmt.Errorf("init_from: %w", err)
+		}
+		if parent.ExportsFullModel() {
+			return r, nil, fmt.Errorf("init_from: %s has trained a full model, not an adapter: set base_model to %s instead",
+				parent.Dir, result)
+		}
+		changes = append(changes, "init_from="+result)
+	}
+
+	// Leaks warns if the run's recipe cannot be read.
+	if settings, err := parent.Settings(); err == nil {
+		inherited = splitOf(settings.Spec(), r)
+	}
+
+	r, err := r.With(append(changes, inherited...)...)
+	return r, inherited, err
+}
+
+// splitOf returns the changes that give a recipe the split of a run with the settings earlier.
+func splitOf(earlier job.Spec, r recipe.Recipe) (changes []string) {
+	spec := r.Spec()
+	inherit := func(key string, value any, differs bool) {
+		if differs && !r.Has(key) {
+			changes = append(changes, fmt.Sprint(key, "=", value))
+		}
+	}
+
+	isOtherFile := func(d job.Dataset) bool {
+		return !d.Replay && !slices.ContainsFunc(earlier.Datasets, func(old job.Dataset) bool { return isSameData(old.Path, d.Path) })
+	}
+	hasSameData := !slices.ContainsFunc(spec.Datasets, isOtherFile)
+	hasOwnSplit := slices.ContainsFunc(splitKeys, r.Has)
+	isDrawn := spec.ValSetSize > 0 || spec.NumFolds > 0 || !hasOwnSplit
+
+	if hasSameData && !hasOwnSplit {
+		inherit("val_set_size", earlier.ValSetSize, earlier.ValSetSize > 0)
+		inherit("test_datasets", string(job.Canonical(earlier.TestDatasets)), len(earlier.TestDatasets) > 0)
+		inherit("num_folds", earlier.NumFolds, earlier.NumFolds > 0)
+		inherit("fold", earlier.Fold, earlier.NumFolds > 0)
+	}
+	inherit("split_by", earlier.SplitBy, hasSameData && isDrawn && earlier.SplitBy != "")
+
+	// The seed helps with other files too, because a record's side of the split depends little on the other records.
+	wasDrawn := earlier.ValSetSize > 0 || earlier.NumFolds > 0
+	inherit("split_seed", earlier.SeedOfSplit(), wasDrawn && isDrawn && earlier.SeedOfSplit() != spec.SeedOfSplit())
+	return changes
+}
+
+// isSameData reports whether the path in a run's saved recipe names the same files, or the same dataset on the Hub, as another.
+func isSameData(saved, path string) bool {
+	absolute, _ := filepath.Abs(path) // Without a working directory, only the first comparison applies.
+	return saved == path || saved == absolute
+}
+
+// runOf returns the run that has trained a model, or nil.
+func runOf(model string) *run.Run {
+	if _, err := os.Stat(model); err != nil {
+		return nil
+	}
+	return run.Around(model)
+}
+
+// Leaks returns a warning for each run that was, or may have been, trained on some of the examples: the run of the given model, and
+// all runs before it. It also warns of a fine-tuned model without a run.
+func Leaks(ctx context.Context, env run.Env, model string, examples []schema.Example) []string {
+	s := search{env: env, examples: examples}
+	s.check(ctx, model)
+	return s.warnings
+}
+
+// LeaksBefore is like Leaks for the models that a job starts from.
+func LeaksBefore(ctx context.Context, env run.Env, spec job.Spec, examples []schema.Example) []string {
+	s := search{env: env, examples: examples}
+	s.checkParents(ctx, spec)
+	return s.warnings
+}
+
+type search struct {
+	env      run.Env
+	examples []schema.Example
+	seen     []string // the identities of the runs that were checked
+	warnings []string
+}
+
+func (s *search) warn(format string, args ...any) {
+	s.warnings = append(s.warnings, fmt.Sprintf(format, args...))
+}
+
+const mayHaveLeaked = "%s may have been trained on the examples that are scored: %v"
+
+func (s *search) checkParents(ctx context.Context, spec job.Spec) {
+	if spec.InitFrom != "" {
+		s.check(ctx, spec.InitFrom)
+	}
+	s.check(ctx, spec.BaseModel)
+}
+
+func (s *search) check(ctx context.Context, model string) {
+	if r := runOf(model); r != nil {
+		s.checkRun(ctx, r)
+		return
+	}
+
+	_, err := os.Stat(model)
+	format, _ := export.ReadInputFormat(model) // Only a model that Carillon has trained has a format.
+
+	switch {
+	case err != nil && filepath.IsAbs(model):
+		s.warn(mayHaveLeaked, model, "it is gone, so its data is unknown")
+	case format.Dataset != nil:
+		s.warn(mayHaveLeaked, hub.Portable(model), "it is not in a run's directory, so its data is unknown")
+	}
+}
+
+func (s *search) checkRun(ctx context.Context, r *run.Run) {
+	if slices.Contains(s.seen, r.Identity) {
+		return
+	}
+	s.seen = append(s.seen, r.Identity)
+
+	settings, err := r.Settings()
+	if err != nil {
+		s.warn(mayHaveLeaked, r.Dir, err)
+		return
+	}
+
+	switch trained, err := countTrained(ctx, s.env, r, settings.Spec(), s.examples); {
+	case err != nil:
+		s.warn(mayHaveLeaked, r.Dir, err)
+	case trained > 0:
+		s.warn("%s was trained on %d of the %d examples that are scored, so the scores are optimistic: "+
+			"use its validation set, or new records", r.Dir, trained, len(s.examples))
+	}
+	s.checkParents(ctx, settings.Spec())
+}
+
+func countTrained(ctx context.Context, env run.Env, r *run.Run, spec job.Spec, examples []schema.Example) (int, error) {
+	env.Offline = true
+	corpus, err := data.Load(ctx, spec, env)
+	if err != nil {
+		return 0, fmt.Errorf("its data cannot be read: %w", err)
+	}
+	if _, err := corpus.Describe(spec, spec.TaskType == tasks.Seq2SeqLM); err != nil {
+		return 0, fmt.Errorf("its data has changed since: %w", err)
+	}
+
+	if fmt.Sprintf("%x", corpus.Hash()) != r.ExamplesSHA256 {
+		return 0, errors.New("its data has changed since")
+	}
+	return corpus.CountTrained(examples), nil
+}
