@@ -74,7 +74,7 @@ func (s *Snapshot) checkConfig(ctx context.Context, files []file) error {
 	if err != nil {
 		return err
 	}
-	return s.client.CheckConfig(text)
+	return s.client.CheckConfig(withModelType(text))
 }
 
 // dropUnusedWeights returns a model's files without the weights that nothing reads, such as copies in another

@@ -99,7 +99,7 @@ func limitOf(kind Kind, file string) int64 {
 	isModuleConfig := IsModuleFile(file) && path.Ext(file) != weightsExt
 
 	switch {
-	case file == CardFile || isNamedTemplate(file) || isModuleConfig:
+	case file == CardFile || file == torchIndexFile || isNamedTemplate(file) || isModuleConfig:
 		return bounded.Config
 	case kind == Model:
 		return limits[file]

@@ -116,7 +116,7 @@ func TestATransferGoesOnWhereItStopped(t *testing.T) {
 func TestWhatTheHubRefuses(t *testing.T) {
 	s := hubtest.Start(t)
 	s.Add("me/gated", model())
-	s.Add("me/pickles", map[string][]byte{"config.json": []byte("{}"), "pytorch_model.bin": []byte("x")})
+	s.Add("me/pickles", map[string][]byte{"config.json": []byte("{}"), "adapter_model.bin": []byte("x")})
 	s.Add("me/bell-GGUF", map[string][]byte{"bell-q8_0.gguf": []byte("GGUF")})
 	s.Add("me/config-GGUF", map[string][]byte{"config.json": []byte("{}"), "Q8_0/bell.gguf": []byte("GGUF")})
 	s.Add("me/damaged", model())

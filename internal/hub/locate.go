@@ -20,13 +20,15 @@ import (
 // is. Otherwise it names a repository on the Hugging Face Hub, which Locate downloads into the cache. Legacy names
 // without an owner, such as bert-base-uncased, work too. A name that looks like a mistyped local path is an error, and
 // is not looked up on the Hub.
+//
+// For a model that has only pytorch_model.bin, Locate returns a copy with safetensors.
 func (c Client) Locate(ctx context.Context, name string) (dir string, err error) {
 	info, err := os.Stat(name)
 	if err == nil {
 		if info.Mode().IsRegular() && isGGUF(name) {
 			return "", ggufError(name)
 		}
-		return name, nil
+		return c.withSafetensors(ctx, name)
 	}
 	if errors.Is(err, fs.ErrPermission) && (filepath.IsAbs(name) || IsPath(name)) {
 		return "", err
@@ -54,19 +56,20 @@ func (c Client) Locate(ctx context.Context, name string) (dir string, err error)
 	if err := checkFormat(name, snapshot.Names()); err != nil {
 		return "", err
 	}
-	if err := snapshot.Fetch(ctx, IsModelFile); err != nil {
+	if err := snapshot.Fetch(ctx, neededAmong(snapshot.Names())); err != nil {
 		return "", err
 	}
-	return snapshot.Dir, nil
+	return c.withSafetensors(ctx, snapshot.Dir)
 }
 
 // checkFormat returns an error if a repository has no model, or has it only in a format that cannot be loaded.
 func checkFormat(name string, files []string) error {
-	var hasSafetensors, hasPickles, hasGGUF bool
+	var hasWeights, hasPickles, hasGGUF bool
 	for _, file := range files {
 		switch {
-		case file == safetensors.SingleFile, file == safetensors.IndexFile, slices.Contains(adapterWeights, file):
-			hasSafetensors = true
+		case file == safetensors.SingleFile, file == safetensors.IndexFile, slices.Contains(adapterWeights, file),
+			file == torchFile, file == torchIndexFile:
+			hasWeights = true
 		case path.Ext(file) == ".bin" && !strings.Contains(file, "/"):
 			hasPickles = true
 		case path.Ext(file) == ".gguf":
@@ -75,11 +78,10 @@ func checkFormat(name string, files []string) error {
 	}
 
 	switch {
-	case hasGGUF && !hasSafetensors:
+	case hasGGUF && !hasWeights:
 		return ggufError(name)
-	case hasPickles && !hasSafetensors:
-		return fmt.Errorf("%s has only pickled weights, which are not loaded because they can run arbitrary code; "+
-			"use a repository with .safetensors files", name)
+	case hasPickles && !hasWeights:
+		return fmt.Errorf("%s has only pickled weights, of which only %s is read; save them again as safetensors", name, torchFile)
 	case !slices.ContainsFunc(files, IsModelFile):
 		return fmt.Errorf("%s has no files of a known kind", name)
 	}

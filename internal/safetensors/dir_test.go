@@ -39,8 +39,6 @@ func TestDirectoriesThatCannotBeOpenedSayWhy(t *testing.T) {
 		files map[string]any
 		want  []string
 	}{
-		{"PyTorch's", map[string]any{"pytorch_model.bin": "PK"}, []string{"pytorch_model.bin", "arbitrary code", "save_pretrained"}},
-		{"PyTorch's, in parts", map[string]any{"pytorch_model.bin.index.json": "{}"}, []string{"save_pretrained"}},
 		{"none", nil, []string{SingleFile, "no such file"}},
 		{"a file is missing", map[string]any{IndexFile: index, first: []Tensor{one("a", 1)}}, []string{second, "no such file"}},
 		{

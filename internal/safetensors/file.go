@@ -42,7 +42,7 @@ func Open(path string) (*Dir, error) {
 }
 
 // OpenDir opens the weights of dir: model.safetensors, or the files that
-// model.safetensors.index.json names.
+// model.safetensors.index.json names. It fuses the matrices of single experts (see [Info.Stored]).
 func OpenDir(dir string) (*Dir, error) {
 	names, fileOf, err := weightFiles(dir)
 	if err != nil {
@@ -67,6 +67,9 @@ func OpenDir(dir string) (*Dir, error) {
 	if err := checkIndex(fileOf, found); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", dir, err), d.Close())
 	}
+	if err := d.fuseExperts(); err != nil {
+		return nil, errors.Join(fmt.Errorf("%s: %w", dir, err), d.Close())
+	}
 	return d, nil
 }
 
@@ -86,7 +89,7 @@ func checkIndex(fileOf, found map[string]string) error {
 func weightFiles(dir string) (names []string, fileOf map[string]string, err error) {
 	names, fileOf, err = readIndex(filepath.Join(dir, IndexFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return []string{SingleFile}, nil, checkNotPickled(dir)
+		return []string{SingleFile}, nil, nil
 	}
 	return names, fileOf, err
 }
@@ -129,27 +132,6 @@ func readIndex(path string) (names []string, fileOf map[string]string, err error
 		return nil, nil, fmt.Errorf("%s: weight_map names no file", path)
 	}
 	return names, index.WeightMap, nil
-}
-
-// pickleFiles are the names of PyTorch's weights. They are pickles, which can run arbitrary
-// code when they are loaded, so they are refused.
-var pickleFiles = []string{"pytorch_model.bin", "pytorch_model.bin.index.json"}
-
-// checkNotPickled returns an error that says how to convert dir if it has only PyTorch's
-// weights.
-func checkNotPickled(dir string) error {
-	if _, err := os.Stat(filepath.Join(dir, SingleFile)); err == nil {
-		return nil
-	}
-	for _, name := range pickleFiles {
-		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
-			return fmt.Errorf("%s holds weights as PyTorch's %s, which is not loaded because it can run arbitrary code; "+
-				"convert it with: "+
-				`python3 -c "import sys, transformers as t; d = sys.argv[1]; c = t.AutoConfig.from_pretrained(d); `+
-				`getattr(t, c.architectures[0]).from_pretrained(d, torch_dtype='auto').save_pretrained(d)" %s`, dir, name, dir)
-		}
-	}
-	return nil
 }
 
 // add maps a file into memory, validates it, and adds its tensors to d.
@@ -223,7 +205,7 @@ func (d *Dir) Same(a, b string) (bool, error) {
 	if !slices.Equal(x.Shape, y.Shape) {
 		return false, nil
 	}
-	if x.DType == y.DType {
+	if x.DType == y.DType && x.parts == nil && y.parts == nil {
 		return bytes.Equal(x.data, y.data), nil
 	}
 

@@ -40,6 +40,10 @@ type Info struct {
 
 	data     []byte // the tensor's bytes in the mapped file
 	verbatim bool
+
+	// A fused tensor (experts.go) has parts instead of data.
+	parts       []Info
+	projections []string
 }
 
 // Verbatim returns a copy of t that is marked so that WriteEach copies its stored bytes, without converting or

@@ -10,6 +10,15 @@ import (
 
 // float32s converts a tensor's elements to float32, exactly.
 func (t Info) float32s(dst []float32) error {
+	if t.parts != nil {
+		for i, part := range t.parts {
+			if err := part.float32s(dst[i*part.Size():][:part.Size()]); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+
 	switch t.DType {
 	case F32:
 		floatbytes.Get(dst, t.data)

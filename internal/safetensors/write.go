@@ -56,26 +56,16 @@ func Write(w io.Writer, t DType, tensors []Tensor) error {
 // WriteEach writes the tensors that infos describes as one file. It calls fill to get the numbers of one tensor at a
 // time, so that only one tensor is in memory. It fails if a number is not finite, or too large for the tensor's type.
 func WriteEach(w io.Writer, infos []Info, fill func(t Info, dst []float32) error) error {
-	// The widest types come first, which keeps every tensor aligned to its element size.
-	infos = slices.SortedFunc(slices.Values(infos), func(a, b Info) int {
-		return cmp.Or(cmp.Compare(sizes[b.DType], sizes[a.DType]), cmp.Compare(a.Name, b.Name))
-	})
-
-	header, err := headerOf(infos)
-	if err != nil {
-		return err
-	}
-	if _, err := w.Write(header); err != nil {
-		return err
+	for _, t := range infos {
+		if !t.DType.Float() && !t.verbatim {
+			return fmt.Errorf("tensor %q: type %q; expected F32, F16 or BF16", t.Name, t.DType)
+		}
 	}
 
 	var data []float32
-	for _, t := range infos {
+	return WriteRaw(w, infos, func(t Info) error {
 		if t.verbatim {
-			if _, err := w.Write(t.data); err != nil {
-				return err
-			}
-			continue
+			return t.copyTo(w)
 		}
 
 		data = slices.Grow(data[:0], t.Size())[:t.Size()]
@@ -85,11 +75,45 @@ func WriteEach(w io.Writer, infos []Info, fill func(t Info, dst []float32) error
 		if err := checkFloats(t.DType, data); err != nil {
 			return fmt.Errorf("tensor %q: %w", t.Name, err)
 		}
-		if err := writeFloats(w, t.DType, data); err != nil {
+		return writeFloats(w, t.DType, data)
+	})
+}
+
+func (t Info) copyTo(w io.Writer) error {
+	for _, part := range t.Stored() {
+		if _, err := w.Write(part.data); err != nil {
 			return err
 		}
 	}
+	return nil
+}
 
+// WriteRaw writes the header of a file, and then calls write for each tensor. That must write the tensor's elements to w, in row-major
+// order and little-endian.
+func WriteRaw(w io.Writer, infos []Info, write func(Info) error) error {
+	// The widest types come first, which keeps every tensor aligned to its element size.
+	infos = slices.SortedFunc(slices.Values(infos), func(a, b Info) int {
+		return cmp.Or(cmp.Compare(sizes[b.DType], sizes[a.DType]), cmp.Compare(a.Name, b.Name))
+	})
+
+	var stored []Info
+	for _, t := range infos {
+		stored = append(stored, t.Stored()...)
+	}
+
+	header, err := headerOf(stored)
+	if err != nil {
+		return err
+	}
+	if _, err := w.Write(header); err != nil {
+		return err
+	}
+
+	for _, t := range infos {
+		if err := write(t); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
@@ -114,10 +138,6 @@ func headerOf(infos []Info) ([]byte, error) {
 
 	var at int64
 	for _, t := range infos {
-		if !t.DType.Float() && !t.verbatim {
-			return nil, fmt.Errorf("tensor %q: type %q; expected F32, F16 or BF16", t.Name, t.DType)
-		}
-
 		name, err := json.Marshal(t.Name)
 		if err != nil {
 			return nil, err

@@ -21,6 +21,7 @@ import (
 
 	"carillon"
 	"carillon/backend"
+	"carillon/internal/hub"
 	"carillon/internal/version"
 	"carillon/predict"
 	"carillon/run"
@@ -90,7 +91,7 @@ func Model(ctx context.Context, env carillon.Env, name string, o Options) (*Resu
 
 	r := &Result{Model: name, Passed: true}
 	env.Progress("hashing the files", 0, 0)
-	if err := r.checkFiles(dir, want, fetched); err != nil {
+	if err := r.checkFiles(hub.SourceOf(dir), want, fetched); err != nil {
 		return nil, err
 	}
 	r.checkRun(name)
