@@ -29,7 +29,43 @@ func (o ordered) Builder(name string) compute.Builder {
 // changed to call kernels.Expansion, which gives the same values. XLA's own loop is slow: it takes half as long as
 // the matmuls of a short text.
 func (ordered) UseExpansionKernel(y, codes, scales, levels *graph.Node) error {
-	return replace(valueOf(y), kernels.Expansion(y.Shape().Dim(0)), valueOf(codes), valueOf(scales), valueOf(levels))
+	operands := []compute.Value{valueOf(codes), valueOf(scales), valueOf(levels)}
+	y.Graph().AttachState(expansionKey{result: y}, operands)
+	return replace(valueOf(y), kernels.Expansion(y.Shape().Dim(0)), operands...)
+}
+
+// expansionKey is the key of a dequantization's operands in a graph's state.
+type expansionKey struct{ result *graph.Node }
+
+// UseGroupedKernel changes the new node y to a grouped matmul of a and b. ends has the row of a after each group's last. Either b has a
+// matrix for each group (kernels.GroupedMatMul), or y has (kernels.GroupedWeightGradient).
+func (ordered) UseGroupedKernel(y, a, b, ends *graph.Node, bTransposed bool) error {
+	groups := ends.Shape().Dim(0)
+	rows := a.Shape().Dim(0)
+	width := a.Shape().Dim(1)
+	n := y.Shape().Dim(-1)
+
+	if y.Rank() == 3 {
+		return replace(valueOf(y), kernels.GroupedWeightGradient(groups, width, n, rows), valueOf(a), valueOf(b), valueOf(ends))
+	}
+
+	operands := slices.Concat([]compute.Value{valueOf(a)}, storedForm(b), []compute.Value{valueOf(ends)})
+	return replace(valueOf(y), kernels.GroupedMatMul(groups, rows, n, width, bTransposed), operands...)
+}
+
+// storedForm returns the 4-bit form of the experts' weights, so that the kernel expands only those that it uses. If they have none, or
+// their blocks span rows, it returns the weights themselves.
+func storedForm(w *graph.Node) []compute.Value {
+	blocks := w
+	for blocks.Type() == graph.NodeTypeIdentity || blocks.Type() == graph.NodeTypeReshape {
+		blocks = blocks.Inputs()[0]
+	}
+
+	operands, isExpanded := w.Graph().State(expansionKey{result: blocks}).([]compute.Value)
+	if isExpanded && w.Shape().Dim(-1)%blocks.Shape().Dim(-1) == 0 {
+		return operands
+	}
+	return []compute.Value{valueOf(w)}
 }
 
 type orderedBuilder struct{ compute.Builder }

@@ -307,7 +307,7 @@ func FuzzParseLoRA(f *testing.F) {
 	f.Add(data)
 	f.Add([]byte(`{"peft_type":"LORA","target_modules":"all-linear"}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if info, err := parseLoRA(b); err == nil && len(info.LoRA.TargetModules) == 0 {
+		if info, err := parseLoRA(b); err == nil && len(info.LoRA.TargetModules)+len(info.LoRA.TargetParameters) == 0 {
 			t.Errorf("%+v was taken", info.LoRA)
 		}
 	})

@@ -85,6 +85,27 @@ func TestEachFamilyIsExported(t *testing.T) {
 	}
 }
 
+func TestExpertsAreWrittenAsTheyCame(t *testing.T) {
+	namesIn := func(dir string) (names []string) {
+		file, err := safetensors.Open(filepath.Join(dir, safetensors.SingleFile))
+		require(t, err)
+		defer file.Close()
+
+		for _, tensor := range file.Tensors() {
+			names = append(names, tensor.Name)
+		}
+		return names
+	}
+
+	for _, modelType := range []string{"mixtral", "granitemoe"} {
+		base := modelsOf(newerModels, modelType)[0]
+		full := exportAll(t, families.ByModelType[modelType], base, familyMethods[:1])[0]
+		if got := namesIn(full.Dir); !slices.Equal(got, namesIn(base)) {
+			t.Errorf("%s is written with the tensors %q", modelType, got)
+		}
+	}
+}
+
 // transformers and PEFT compute the same logits as Carillon, both with Carillon's exports and with their own.
 func TestTheLibrariesOpenEachFamily(t *testing.T) {
 	python := os.Getenv(pythonEnv)
@@ -173,6 +194,11 @@ func exportAll(t *testing.T, family families.Family, base string, specs []job.Sp
 		}
 
 		for _, spec := range specs {
+			if spec.LoRA != nil && task.Generates() && model.Traits(base).Experts > 0 {
+				spec.LoRA = new(*spec.LoRA)
+				spec.LoRA.TargetParameters = []string{"gate_up_proj", "down_proj"}
+			}
+
 			spec.TaskType = task
 			spec.BaseModel = base
 			if task.HasHead() {

@@ -144,7 +144,9 @@ func writeModel(
 		}
 
 		for _, t := range shard {
-			fileOf[t.Name] = name
+			for _, stored := range t.Stored() {
+				fileOf[stored.Name] = name
+			}
 		}
 	}
 

@@ -235,6 +235,7 @@ func checkSameScale(ours, theirs job.Tuning, tensors []safetensors.Tensor) error
 			continue
 		}
 
+		path = ourMethod.(methods.LoRA).TargetAt(path)
 		ourScale := ourMethod.(methods.LoRA).Scale(path)
 		theirScale := theirMethod.(methods.LoRA).Scale(path)
 		if ourScale != theirScale {

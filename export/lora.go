@@ -51,6 +51,7 @@ type loraConfig struct {
 	RankPattern       map[string]int     `json:"rank_pattern"`
 	Revision          any                `json:"revision"`
 	TargetModules     modules            `json:"target_modules"`
+	TargetParameters  []string           `json:"target_parameters"`
 	TaskType          *string            `json:"task_type"`
 	UseDoRA           bool               `json:"use_dora"`
 	UseRSLoRA         bool               `json:"use_rslora"`
@@ -63,7 +64,7 @@ var peftDefaults = map[string]any{
 	"eva_config": nil, "kasa_config": nil, "layer_replication": nil,
 	"loftq_config": map[string]any{}, "lora_bias": false, "lora_ga_config": nil, "megatron_config": nil,
 	"megatron_core": "megatron.core", "monteclora_config": nil, "qalora_group_size": 16,
-	"target_parameters": nil, "trainable_token_indices": nil, "use_bdlora": nil,
+	"trainable_token_indices": nil, "use_bdlora": nil,
 	"use_qalora": false, "velora_config": nil,
 }
 
@@ -82,7 +83,7 @@ func (m modules) MarshalJSON() ([]byte, error) {
 	case len(m) == 1 && methods.IsExpression(m[0]):
 		return json.Marshal(m[0])
 	case len(m) == 0:
-		return []byte("null"), nil
+		return json.Marshal([]string(m)) // PEFT replaces null by its default targets, but not an empty list.
 	}
 	return json.Marshal(slices.Compact(slices.Sorted(slices.Values(m))))
 }
@@ -150,14 +151,16 @@ func (a AdapterInfo) lora(adapted []string) loraConfig {
 		PEFTType:          "LORA",
 		R:                 l.R,
 		TargetModules:     l.TargetModules,
+		TargetParameters:  l.TargetParameters,
 		TaskType:          peftTask(a.TaskType),
 		UseDoRA:           l.UseDoRA,
 		UseRSLoRA:         l.UseRSLoRA,
 	}
 
-	// A multimodal model needs full paths too, because a short name such as q_proj would also match its vision tower.
-	if slices.Contains(l.TargetModules, methods.AllLinear) || a.traits.Multimodal {
-		c.TargetModules = adapted
+	// A multimodal model needs full paths too, because a short name such as q_proj would also match its vision tower. In a
+	// mixture of experts, PEFT would extend down_proj to the experts.
+	if slices.Contains(l.TargetModules, methods.AllLinear) || a.traits.Multimodal || a.traits.Experts > 0 {
+		c.TargetModules = append(modules{}, adapted...)
 		c.ExcludeModules = nil
 		c.LayersToTransform = nil
 	}
@@ -194,7 +197,7 @@ func (a AdapterInfo) modulesToSave(modules []string, tensors []safetensors.Tenso
 	return append(list, methods.HeadModules...)
 }
 
-// loraTensors indexes the LoRA tensors by module path, and then by suffix, such as "lora_A.weight". It returns an error
+// loraTensors indexes the tensors of target_modules by path, and then by suffix, such as "lora_A.weight". It returns an error
 // if a tensor is missing, has the wrong shape, or would not be trained by LoRA.
 func (a AdapterInfo) loraTensors(tensors []safetensors.Tensor) (map[string]map[string]safetensors.Tensor, error) {
 	method, err := methods.New(a.forMethod())
@@ -229,6 +232,9 @@ func (a AdapterInfo) loraTensors(tensors []safetensors.Tensor) (map[string]map[s
 	for path, have := range byModule {
 		if err := checkLoRATensors(l, path, have); err != nil {
 			return nil, err
+		}
+		if l.TargetAt(path) != path {
+			delete(byModule, path)
 		}
 	}
 	return byModule, nil
@@ -290,7 +296,10 @@ func checkLoRATensors(l methods.LoRA, path string, have map[string]safetensors.T
 		return fmt.Errorf("module %q has the tensors %q; expected %d of %q", path, slices.Sorted(maps.Keys(have)), want, loraSuffixes)
 	}
 
-	r := l.Rank(path)
+	r := l.Rank(l.TargetAt(path))
+	if methods.IsExperts(l.TargetAt(path)) && len(a.Shape) == 2 {
+		r *= max(1, a.Shape[0]/r) // The number of experts is checked against the base model.
+	}
 	if len(a.Shape) != 2 || len(b.Shape) != 2 || a.Shape[0] != r || b.Shape[1] != r {
 		return fmt.Errorf("tensors %q and %q have shapes %v and %v; expected [r, in] and [out, r], with r = %d",
 			a.Name, b.Name, a.Shape, b.Shape, r)

@@ -13,7 +13,7 @@ import (
 // unsupportedKeys are PEFT's LoRA options that change what an adapter computes, and that Carillon does not implement.
 var unsupportedKeys = []string{
 	"alora_invocation_tokens", "arrow_config", "kasa_config", "layer_replication",
-	"layers_pattern", "lora_bias", "monteclora_config", "target_parameters",
+	"layers_pattern", "lora_bias", "monteclora_config",
 	"trainable_token_indices", "use_bdlora", "use_qalora", "velora_config",
 }
 
@@ -54,7 +54,7 @@ func (c loraConfig) info() (AdapterInfo, error) {
 	if err != nil {
 		return AdapterInfo{}, err
 	}
-	if len(c.TargetModules) == 0 {
+	if len(c.TargetModules)+len(c.TargetParameters) == 0 {
 		return AdapterInfo{}, fmt.Errorf("target_modules is empty; expected names of modules")
 	}
 
@@ -64,6 +64,7 @@ func (c loraConfig) info() (AdapterInfo, error) {
 		LoraDropout:       c.LoRADropout,
 		Bias:              c.Bias,
 		TargetModules:     c.TargetModules,
+		TargetParameters:  c.TargetParameters,
 		ExcludeModules:    c.ExcludeModules,
 		LayersToTransform: c.LayersToTransform,
 		RankPattern:       c.RankPattern,

@@ -169,6 +169,7 @@ func newMerger(
 			dtype = dtypes[settings.SaveDtype]
 		}
 		infos[i].DType = storedType(settings, t.Name, dtype)
+		infos[i].Name = m.traits.SpelledLike(t.Name, m.tensors[t.Name])
 
 		// Keep a multimodal model's original tensor names, to match its vision tower, which is copied verbatim.
 		if m.traits.Multimodal && t.Name != m.untied {
@@ -242,7 +243,8 @@ func (m *merger) planTensors(baseDir string, settings Settings) (infos []safeten
 		}
 
 		m.tensors[name] = t.Name
-		infos = append(infos, safetensors.Info{Name: name, Shape: t.Shape, DType: t.DType})
+		t.Name = name
+		infos = append(infos, t)
 	}
 	if len(infos) == 0 {
 		return nil, fmt.Errorf("%s has no parameters", baseDir)

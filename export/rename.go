@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"carillon/internal/safetensors"
+	"carillon/job"
 	"carillon/model"
 	"carillon/nn"
 )
@@ -59,9 +60,31 @@ func openRenamed(dir, baseDir string) (AdapterInfo, []safetensors.Tensor, error)
 		return info, renamed, nil
 	}
 
+	if info.LoRA != nil {
+		renameParameters(info.LoRA, traits.ParamName)
+	}
+
 	err = info.setTargetModules(renamed)
 	info.renamePatterns(traits)
 	return info, renamed, err
+}
+
+// renameParameters renames LoRA's target_parameters, also in its patterns. It changes no slice or map that l shares.
+func renameParameters(l *job.LoRA, rename func(string) string) {
+	targets := l.TargetParameters
+	l.TargetParameters = nil
+	for _, name := range targets {
+		l.TargetParameters = append(l.TargetParameters, rename(name))
+	}
+
+	renameKey := func(key string) string {
+		if slices.ContainsFunc(targets, func(name string) bool { return strings.HasSuffix(key, name) }) {
+			return rename(strings.TrimPrefix(key, "^"))
+		}
+		return key
+	}
+	l.RankPattern = withKeys(l.RankPattern, renameKey)
+	l.AlphaPattern = withKeys(l.AlphaPattern, renameKey)
 }
 
 // renamePatterns converts the full module paths in LoRA's rank_pattern and alpha_pattern to Carillon's paths, in place.

@@ -114,6 +114,7 @@ func (a AdapterInfo) withoutRoot(tensors []safetensors.Tensor) (AdapterInfo, []s
 	// The call below rewrites the target modules in a.LoRA or a.IA3. Replace that pointer first, as the caller shares it.
 	if a.LoRA != nil {
 		a.LoRA = new(*a.LoRA)
+		renameParameters(a.LoRA, func(name string) string { return strings.TrimPrefix(name, a.traits.Root+".") })
 	} else {
 		a.IA3 = &job.IA3{}
 	}

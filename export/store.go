@@ -191,14 +191,14 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 }
 
 // exportFullyTrained exports a model whose parameters were all trained. Tensors that are not in the checkpoint
-// (buffers, a vision tower, an unused pooler) are copied from the base model.
+// (buffers, a vision tower, an unused pooler) are copied from the base model, and experts are stored as they are there.
 func exportFullyTrained(out, baseDir string, settings Settings, tensors []safetensors.Tensor) (sum string, err error) {
 	buffers, err := model.NewBuffers(baseDir)
 	if err != nil {
 		return "", err
 	}
 
-	needsMerge := len(buffers) > 0 || hasKeptTensors(baseDir) || writerFor(settings.TaskType).bare
+	needsMerge := len(buffers) > 0 || hasKeptTensors(baseDir) || writerFor(settings.TaskType).bare || model.Traits(baseDir).Experts > 0
 	if needsMerge && !settings.ReinitWeights {
 		settings.SaveDtype = cmp.Or(settings.SaveDtype, "float32")
 		return mergeWeights(out, baseDir, settings, tensors, shardSize, nil)

@@ -8,8 +8,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -112,8 +110,14 @@ var ByModelType = map[string]Family{
 	"granitemoehybrid":    text("GraniteMoeHybrid", "", "Model"),
 	"lfm2":                text("Lfm2", "", "Model"),
 
+	"granitemoe":       text("GraniteMoe", "", "Model"),
+	"mixtral":          text("Mixtral", "LlamaTokenizer", decoders...),
+	"qwen3_moe":        text("Qwen3Moe", "Qwen2Tokenizer", decoders...),
+	"qwen3_5_moe_text": text("Qwen3_5Moe", "Qwen3_5Tokenizer", "TextModel"),
+
 	"mistral3":       multimodal("Mistral3", "", decoder.Multimodal{Text: "mistral", Tied: true}),
 	"qwen3_5":        multimodal("Qwen3_5", "Qwen3_5Tokenizer", decoder.Multimodal{Text: "qwen3_5_text"}, nn.ForSequences, nn.ForTokens),
+	"qwen3_5_moe":    multimodal("Qwen3_5Moe", "Qwen3_5Tokenizer", decoder.Multimodal{Text: "qwen3_5_moe_text"}),
 	"gemma3":         multimodal("Gemma3", "GemmaTokenizer", decoder.Multimodal{Text: "gemma3_text", Tied: true}, nn.ForSequences),
 	"gemma4":         multimodal("Gemma4", "GemmaTokenizer", decoder.Multimodal{Text: "gemma4_text", Tied: true}),
 	"gemma4_unified": multimodal("Gemma4Unified", "GemmaTokenizer", decoder.Multimodal{Text: "gemma4_unified_text", Tied: true}),
@@ -166,7 +170,6 @@ var otherTokenizers = map[string]string{
 	"electra":  "ElectraTokenizer",
 	"gemma":    "GemmaTokenizer",
 	"gpt_neox": "GPTNeoXTokenizer",
-	"mixtral":  "LlamaTokenizer",
 	"mt5":      "T5Tokenizer",
 }
 
@@ -189,14 +192,11 @@ func Parse(config []byte) (modelType string, arch Architecture, err error) {
 		return "", nil, err
 	}
 
-	if kind := unsupportedKind(head.ModelType, config); kind != "" {
-		return "", nil, fmt.Errorf("this model (model_type %q) is %s, which is not supported", head.ModelType, kind)
-	}
-	f, ok := ByModelType[head.ModelType]
-	if !ok {
-		return "", nil, fmt.Errorf("model_type %q is unknown; expected one of %q", head.ModelType, slices.Sorted(maps.Keys(ByModelType)))
+	if err := checkSupported(head.ModelType, config); err != nil {
+		return "", nil, err
 	}
 
+	f := ByModelType[head.ModelType]
 	arch, err = f.parse(config)
 	if err != nil {
 		return head.ModelType, arch, err
@@ -205,43 +205,6 @@ func Parse(config []byte) (modelType string, arch Architecture, err error) {
 	hasOtherHead := arch.Describe().OtherHead != ""
 	err = f.checkClasses(head.ModelType, head.Architectures, hasOtherHead)
 	return head.ModelType, arch, err
-}
-
-// unsupportedKinds are kinds of models that users are likely to try, with a pattern for their model_type or their config.json.
-var unsupportedKinds = []struct {
-	name              string
-	modelType, config *regexp.Regexp
-}{
-	{
-		name:      "a Mamba model",
-		modelType: regexp.MustCompile(`[mjbz]amba|falcon_h1|nemotron_h`),
-		config:    regexp.MustCompile(`"mamba"`),
-	},
-	{
-		name:      "a mixture of experts",
-		modelType: regexp.MustCompile(`moe|mixtral|gpt_oss`),
-		config:    regexp.MustCompile(`"(num_(local_)?experts|n_routed_experts)"\s*:\s*[1-9]|"enable_moe_block"\s*:\s*true`),
-	},
-	{
-		name:      "a DeBERTa",
-		modelType: regexp.MustCompile(`^deberta`),
-		config:    regexp.MustCompile(`"pos_att_type"`),
-	},
-}
-
-// unsupportedKind returns the name of the entry in unsupportedKinds that matches the model, or "". A supported
-// model_type is never rejected for its name, only for its config. For example, a dense Granite 4 has no experts,
-// although its model_type, granitemoehybrid, contains "moe".
-func unsupportedKind(modelType string, config []byte) string {
-	_, isFamily := ByModelType[modelType]
-
-	for _, kind := range unsupportedKinds {
-		isNamed := !isFamily && kind.modelType.MatchString(modelType)
-		if isNamed || kind.config.Match(config) {
-			return kind.name
-		}
-	}
-	return ""
 }
 
 // checkClasses checks that the "architectures" of a config.json belong to the family. If hasOtherHead is set, the

@@ -9,8 +9,11 @@ type LoRA struct {
 	// LoraDropout is the dropout probability of the LoRA layers' input, in [0, 1).
 	LoraDropout float64 `json:"lora_dropout"`
 	// TargetModules are the modules to apply LoRA to: a list of module paths or path suffixes such as q_proj, or one
-	// regular expression for the whole path. all-linear selects all linear layers except the head.
+	// regular expression for the whole path. all-linear selects all linear layers except the head, and no routed experts or routers.
 	TargetModules []string `json:"target_modules"`
+	// TargetParameters are the [experts and routers](../guides/base-models.md#mixtures-of-experts) to apply LoRA to, by path suffix,
+	// such as [gate_up_proj, down_proj]. As in PEFT, ExcludeModules and LayersToTransform do not restrict them.
+	TargetParameters []string `json:"target_parameters,omitempty"`
 	// ExcludeModules are modules to exclude even if TargetModules matches them.
 	ExcludeModules []string `json:"exclude_modules,omitempty"`
 	// LayersToTransform are the indices of the layers to apply LoRA to, from 0.

@@ -165,6 +165,9 @@ type Objective struct {
 	MLMProbability float64 `json:"mlm_probability,omitempty"`
 	// NeftuneNoiseAlpha is the scale of NEFTune's noise on the embeddings while training; 5 is common.
 	NeftuneNoiseAlpha float64 `json:"neftune_noise_alpha"`
+	// RouterAuxLossCoef is the weight of the [load-balancing loss](../guides/base-models.md#mixtures-of-experts) in a mixture of
+	// experts. It applies only to routers that are trained. Reported losses exclude this term.
+	RouterAuxLossCoef *float64 `json:"router_aux_loss_coef,omitempty"`
 	// KLWeight is the weight of a KL penalty against [forgetting](../guides/challenges/forgetting.md): the divergence from
 	// the base model, on general texts that the base model generates. Try 1 to 4. Reported losses exclude this term. With method
 	// full it needs memory for a frozen copy.

@@ -69,7 +69,7 @@ func (m IA3) Check(modules, _ []string) error {
 // A fused query-key-value projection is scaled as a whole.
 func (m IA3) Linear(p nn.Params, l nn.Linear) *Node {
 	key := peftPrefix + p.Path() + ".ia3_l"
-	isNamed := m.targets.changesLinear(p.Path(), l.Role == nn.LMHead)
+	isNamed := m.targets.changesLinear(p.Path(), l)
 
 	inputByName := isNamed && m.feedForward.has(p.Path())
 	inputByRole := m.defaults && len(m.feedForward.names) == 0 && l.Role.Has(nn.Down)

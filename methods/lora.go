@@ -101,23 +101,38 @@ func (l LoRA) Check(modules, parameters []string) error {
 	if err := l.alphas.err(); err != nil {
 		return err
 	}
-	if err := l.targets.check(modules); err != nil {
+	if err := l.checkModules(modules, parameters); err != nil {
 		return err
 	}
 	if err := l.checkSaved(modules, parameters); err != nil {
 		return err
 	}
-	if !l.refuseUnmatched {
-		return nil
+
+	selected, err := l.checkParameters(parameters)
+	if err != nil || !l.refuseUnmatched {
+		return err
 	}
 
 	changed := slices.DeleteFunc(slices.Clone(modules), func(path string) bool { return !l.targets.selects(path) })
 	return errors.Join(
 		l.targets.checkExclusions(modules),
 		l.targets.checkLayers(changed),
-		l.ranks.check(changed),
-		l.alphas.check(changed),
+		l.ranks.check(slices.Concat(changed, selected)),
+		l.alphas.check(slices.Concat(changed, selected)),
 	)
+}
+
+// checkModules checks target_modules, which may be empty if there are target_parameters.
+func (l LoRA) checkModules(modules, parameters []string) error {
+	if len(l.TargetModules) == 0 {
+		return nil
+	}
+
+	err := l.targets.check(modules)
+	if err != nil && slices.ContainsFunc(parameters, IsExperts) {
+		return fmt.Errorf("%w; to train the experts, set %s", err, TrainExperts)
+	}
+	return err
 }
 
 // checkSaved returns an error if an entry of modules_to_save matches no module that has parameters.
@@ -189,17 +204,14 @@ func (l LoRA) Rank(path string) int { return l.ranks.valueFor(path, l.R) }
 
 // Linear adds the correction to a targeted layer.
 func (l LoRA) Linear(p nn.Params, m nn.Linear) *Node {
-	path := p.Path()
-	if !l.targets.changesLinear(path, m.Role == nn.LMHead) {
+	if !l.targets.changesLinear(p.Path(), m) && !l.targetsParameter(m.Name) {
 		return m.Apply(m.X)
 	}
 
-	r := l.checkedRank(path, m.In, m.Out)
-	key := peftPrefix + path
-	init := nn.Uniform(1 / math.Sqrt(float64(m.In)))
-	if l.InitLoraWeights == "gaussian" {
-		init = nn.Normal(1 / float64(r))
-	}
+	target := l.TargetAt(p.Path())
+	r := l.checkedRank(target, m.In, m.Out)
+	key := peftPrefix + p.Path()
+	init := l.initOfA(r, m.In)
 	if l.UseDoRA {
 		return l.doraLinear(p, m, init)
 	}
@@ -207,8 +219,15 @@ func (l LoRA) Linear(p nn.Params, m nn.Linear) *Node {
 	y := m.Apply(m.X)
 	a := p.Trainable(key+".lora_A.weight", init, r, m.In)
 	b := p.Trainable(key+".lora_B.weight", nn.Zero, m.Out, r)
-	low := nn.Keep(nn.MatT(p.Dropout(m.X, l.LoraDropout), a)) // [..., R]
-	return Add(y, nn.MatT(MulScalar(low, l.Scale(path)), b))  // [..., out]
+	low := nn.Keep(nn.MatT(p.Dropout(m.X, l.LoraDropout), a))  // [..., R]
+	return Add(y, nn.MatT(MulScalar(low, l.Scale(target)), b)) // [..., out]
+}
+
+func (l LoRA) initOfA(rank, in int) nn.Init {
+	if l.InitLoraWeights == "gaussian" {
+		return nn.Normal(1 / float64(rank))
+	}
+	return nn.Uniform(1 / math.Sqrt(float64(in)))
 }
 
 // checkedRank returns the rank for a weight [out, in], and panics if it exceeds max(in, out). The natural limit,

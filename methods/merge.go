@@ -25,6 +25,10 @@ type Merger interface {
 // Merge adds a module's correction to its weight, W + s·B·A. With DoRA it then scales the
 // rows to their trained magnitudes.
 func (l LoRA) Merge(w Tensor, inOut bool, trained map[string]Tensor) (used []string, err error) {
+	if IsExperts(w.Name) && l.targetsParameter(w.Name) {
+		return l.mergeExperts(w, trained)
+	}
+
 	path, isWeight := strings.CutSuffix(w.Name, ".weight")
 	if !isWeight {
 		return nil, nil
@@ -43,11 +47,10 @@ func (l LoRA) Merge(w Tensor, inOut bool, trained map[string]Tensor) (used []str
 	}
 
 	if !correctionFits(w, a, b, inOut) {
-		return nil, fmt.Errorf("tensors %s %v and %s %v do not fit the weight of shape %v: the adapter is for another base model",
-			a.Name, a.Shape, b.Name, b.Shape, w.Shape)
+		return nil, misfitError(w, a, b)
 	}
 
-	sum := addLoRA(w, a, b, l.Scale(path), inOut)
+	sum := addLoRA(w, a, b, l.Scale(l.TargetAt(path)), inOut)
 	used = []string{a.Name, b.Name}
 
 	if m := trained[key+magnitudeSuffix]; m.Name != "" {
@@ -62,6 +65,11 @@ func (l LoRA) Merge(w Tensor, inOut bool, trained map[string]Tensor) (used []str
 		w.Data[i] = float32(x)
 	}
 	return used, nil
+}
+
+func misfitError(w, a, b Tensor) error {
+	return fmt.Errorf("tensors %s %v and %s %v do not fit the weight of shape %v: the adapter is for another base model",
+		a.Name, a.Shape, b.Name, b.Shape, w.Shape)
 }
 
 // correctionFits reports whether the product B·A exists, and has as many inputs and outputs as the weight.

@@ -12,10 +12,12 @@ import (
 
 	"github.com/agnivade/levenshtein"
 	"github.com/dlclark/regexp2/v2"
+
+	"carillon/nn"
 )
 
 // AllLinear among the target modules means every linear layer except a language model's
-// head.
+// head and the routers of experts.
 const AllLinear = "all-linear"
 
 // targets are the modules that a method changes. As in PEFT, they are given as a list of module paths or path
@@ -131,11 +133,11 @@ func newTargets(key string, include, exclude, saved []string, layers []int) (t t
 	return t, nil
 }
 
-// changesLinear reports whether a linear layer is a target. AllLinear does not cover a language model's head, so the
-// head is a target only if it is named.
-func (t targets) changesLinear(path string, isLMHead bool) bool {
-	if isLMHead {
-		return t.has(path)
+// changesLinear reports whether a linear layer is a target. AllLinear does not cover a language model's head or a router, so these
+// are targets only if they are named.
+func (t targets) changesLinear(path string, l nn.Linear) bool {
+	if l.Role.Has(nn.LMHead | nn.Router) {
+		return !l.IsParameter && t.has(path)
 	}
 	return t.selects(path)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"carillon/job"
+	"carillon/nn"
 )
 
 var someModules = []string{
@@ -48,7 +49,7 @@ func TestTargetsMatchAsInPEFT(t *testing.T) {
 		var got []string
 		for _, path := range someModules {
 			isLinear := !strings.HasPrefix(path, "transformer.w")
-			if (isLinear && targets.changesLinear(path, path == "lm_head")) || targets.has(path) {
+			if (isLinear && targets.changesLinear(path, nn.Linear{Role: map[string]nn.Role{"lm_head": nn.LMHead}[path]})) || targets.has(path) {
 				got = append(got, strings.TrimPrefix(path, "transformer."))
 			}
 		}

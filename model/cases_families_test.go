@@ -100,6 +100,14 @@ func (c familyCase) fixture(t *testing.T, name string) fixture {
 	return f
 }
 
+// targets returns those of the fixture "lora".
+func (c familyCase) targets() job.LoRA {
+	if c.arch.Describe().Experts > 0 {
+		return onExperts
+	}
+	return on(methods.AllLinear)
+}
+
 func TestFamiliesMatchTransformers5(t *testing.T) {
 	for _, name := range familyModels(t) {
 		t.Run(name, func(t *testing.T) {
@@ -119,11 +127,13 @@ func checkFamily(t *testing.T, be *backend.Backend, name string) {
 	tuned := c.fixture(t, "lora")
 	in := base.batch()
 
-	s := full(name, "base").start(t, c.Model, base)
+	whole := full(name, "base")
+	whole.spec.RouterAuxLossCoef = new(0.0)
+	s := whole.start(t, c.Model, base)
 	checkOutputs(t, s, in, base)
 	checkGradient(t, s, in, base)
 
-	adapted := lora(name, "lora", on(methods.AllLinear)).start(t, c.Model, tuned)
+	adapted := lora(name, "lora", c.targets()).start(t, c.Model, tuned)
 	checkOutputs(t, adapted, in, tuned)
 	checkGradient(t, adapted, in, tuned)
 
@@ -214,7 +224,7 @@ func TestFamiliesInLowerPrecision(t *testing.T) {
 			t.Parallel()
 			gradient := func(bf16 bool) (all []float64) {
 				c := openFamily(t, backendtest.FakeGPUOnGo(t, 0), name, "config.json")
-				adapter := lora(name, "lora", on(methods.AllLinear))
+				adapter := lora(name, "lora", c.targets())
 				adapter.spec.BF16 = new(bf16)
 				f := c.fixture(t, "lora")
 				s := adapter.start(t, c.Model, f)

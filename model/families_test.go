@@ -72,12 +72,16 @@ func TestTheGuideListsAllFamilies(t *testing.T) {
 
 func TestUnsupportedKindsAreRefusedByName(t *testing.T) {
 	for config, want := range map[string]string{
-		`{"model_type": "qwen3_5_moe"}`:                                       "a mixture of experts",
-		`{"model_type": "deepseek_v3", "n_routed_experts": 256}`:              "a mixture of experts",
-		`{"model_type": "gemma4", "text_config": {"enable_moe_block": true}}`: "a mixture of experts",
-		`{"model_type": "granitemoehybrid", "layer_types": ["mamba"]}`:        "a Mamba model",
-		`{"model_type": "falcon_h1"}`:                                         "a Mamba model",
-		`{"model_type": "deberta-v2"}`:                                        "a DeBERTa",
+		`{"model_type": "glm4_moe"}`:                                       "a mixture of experts",
+		`{"model_type": "deepseek_v3", "n_routed_experts": 256}`:           "a mixture of experts",
+		`{"model_type": "bart", "is_encoder_decoder": true}`:               "the nearest choice is google/flan-t5",
+		`{"model_type": "biogpt", "architectures": ["BioGptForCausalLM"]}`: "the nearest choice is a Qwen3",
+		`{"model_type": "electra", "type_vocab_size": 2}`:                  "ModernBERT",
+		`{"model_type": "llama", "quantization_config": {"bits": 4}}`:      "the original model with load_in_4bit",
+		`{"type_vocab_size": 2}`:                                           "model_type is missing",
+		`{"model_type": "granitemoehybrid", "layer_types": ["mamba"]}`:     "a Mamba model",
+		`{"model_type": "falcon_h1"}`:                                      "a Mamba model",
+		`{"model_type": "deberta-v2"}`:                                     "a DeBERTa",
 	} {
 		if err := CheckConfig([]byte(config)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: error %v, want one with %q", config, err, want)

@@ -241,6 +241,11 @@ func (r *pass) uploadBatch(in shard.Batch, extra []uint32) error {
 	if err := r.upload(extra, shapes.Make(dtypes.Uint32, len(extra))); err != nil {
 		return err
 	}
+
+	in.Task = s.task.name
+	if err := r.uploadBalance(float64(in.Predicted())); err != nil {
+		return err
+	}
 	if err := r.upload(s.task.batch(in), shapes.Make(dtypes.Int32, 4, in.Rows, in.Len)); err != nil {
 		return err
 	}

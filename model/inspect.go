@@ -220,6 +220,7 @@ func inspectWith(settings Settings, kind string, fn func(*Session) error) (f Fac
 
 	f.Config = m.config
 	m.backendKind = kind
+	m.isOnlyAnalyzed = true
 	if settings.Method != "" {
 		err = f.declare(m, settings, fn)
 	}

@@ -69,7 +69,7 @@ func TestRowOutputsInParts(t *testing.T) {
 		check(t, err)
 		defer b.Close()
 
-		check(t, b.SetWeights(outputs))
+		check(t, b.SetWeights(outputs, 1))
 		gradient := make([]float32, s.Size())
 		_, err = b.Next(addInto(gradient))
 		check(t, err)

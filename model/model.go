@@ -77,20 +77,21 @@ type Config struct {
 
 // Model is a base model. It is safe for concurrent use.
 type Model struct {
-	compute     compute.Backend
-	backendKind string            // such as backend.CUDA; "" if no backend has been chosen
-	device      *offload.Device   // the memory manager of a GPU or TPU; nil on the CPU
-	programs    *backend.Programs // helper programs, for example for concatenating buffers
-	engine      *backend.Backend  // the backend that m.compute belongs to; nil if the model only builds graphs
-	config      Config
-	arch        families.Architecture
-	options     Options
-	hash        func() ([sha256.Size]byte, error) // the result of HashDir, computed on first use
-	params      []nn.Decl                         // parameters that the files hold
-	dir         string
-	replicas    []*Model                     // the same model on other devices, to which m also moves the frozen parameters
-	tensors     map[string]string            // parameter -> tensor in dir's files; nil with ReinitWeights
-	stored      map[string]safetensors.DType // parameter -> the type of its tensor
+	compute        compute.Backend
+	backendKind    string            // such as backend.CUDA; "" if no backend has been chosen
+	isOnlyAnalyzed bool              // whether the graphs for that kind are built on another backend, and never run
+	device         *offload.Device   // the memory manager of a GPU or TPU; nil on the CPU
+	programs       *backend.Programs // helper programs, for example for concatenating buffers
+	engine         *backend.Backend  // the backend that m.compute belongs to; nil if the model only builds graphs
+	config         Config
+	arch           families.Architecture
+	options        Options
+	hash           func() ([sha256.Size]byte, error) // the result of HashDir, computed on first use
+	params         []nn.Decl                         // parameters that the files hold
+	dir            string
+	replicas       []*Model                     // the same model on other devices, to which m also moves the frozen parameters
+	tensors        map[string]string            // parameter -> tensor in dir's files; nil with ReinitWeights
+	stored         map[string]safetensors.DType // parameter -> the type of its tensor
 
 	mu       sync.Mutex                     // guards the fields below
 	buffers  map[bufferKey][]compute.Buffer // frozen parameters on the device

@@ -57,6 +57,7 @@ func batchSlice(x *Node, i int) *Node {
 type runNodes struct {
 	inputs
 	dropout *Node // uint32 [3]: the two words of the random key, then 1 if dropout is on; nil without gradients
+	balance *Node // the weight of the load-balancing loss, or nil
 	at      *Node // uint32 [B]: the position in each row at which a prefill computes the logits
 	step    *Node // int32 [3, B]: each row's newest token, its position and its parent beam, in a generation step
 	states  *Node // [n, d]: the hidden states, for programs that run only the language model's head
@@ -115,6 +116,10 @@ func (b *unitGraph) trainingNodes() (in runNodes) {
 	key := b.key.programKey
 
 	in.dropout = Parameter(g, "dropout", shapes.Make(dtypes.Uint32, 3))
+	if s.task.balances(key) {
+		in.balance = Reshape(Parameter(g, "balance", balanceShape))
+	}
+
 	in.inputs = s.task.batchNodes(g, key)
 	if s.task.name.HasGroups() {
 		in.weights = Parameter(g, "weights", s.rowOutputsShape(key))

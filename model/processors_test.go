@@ -37,6 +37,8 @@ var committedHashes = []struct {
 	{"families/models/qwen3_5", methods.Full{}, "65564ef7083089b5"},
 	{"families/models/modernbert-cls", methods.Full{}, "ef578906eb42a28d"},
 	{"families/models/mpnet-cls", methods.Full{}, "169de502e121e020"},
+	{"families/models/mixtral", loraOf(onExperts), "6f9a3c2ea2f05d7e"},
+	{"families/models/granitemoe", methods.Full{}, "135bb4790b062c42"},
 }
 
 func TestSameBitsOnAllProcessors(t *testing.T) {

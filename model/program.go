@@ -144,6 +144,11 @@ func (s *Session) build(g *Graph, key unitKey, inputShapes values[shapes.Shape],
 
 	b.addTrained()
 	params := s.task.params(g, s.method, b.parameter, in.dropout)
+	params.BalanceLoad(in.balance)
+	if s.model.isOnlyAnalyzed && s.model.backendKind == backend.CPU {
+		params.AssumeGroupedKernel()
+	}
+
 	cache := in.useCache(params, key.programKey, v.cache, s.model.isRecurrent(key.Layer))
 
 	firstStack, _ := s.units.stacksOf(key.kind)

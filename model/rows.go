@@ -198,9 +198,14 @@ func (b *Backward) readOutputs() ([]float32, error) {
 	return y, err
 }
 
-// SetWeights sets the gradient of the loss with respect to each output of StartRows.
-func (b *Backward) SetWeights(weights [][]float32) error {
+// SetWeights sets the gradient of the loss with respect to each output of StartRows. targets is the number of terms that this
+// loss adds up, such as pairs.
+func (b *Backward) SetWeights(weights [][]float32, targets int64) error {
 	for i, r := range append([]*Backward{b}, b.terms...) {
+		if err := r.uploadBalance(float64(targets) / float64(len(weights))); err != nil {
+			return err
+		}
+
 		// The forward half ran with placeholder weights as the last of the shared inputs. Replace them.
 		r.fixed = r.fixed[:len(r.fixed)-1]
 		if err := r.upload(weights[i], b.session.rowOutputsShape(r.key)); err != nil {

@@ -36,6 +36,7 @@ type task struct {
 	modules          sentence.Modules     // the modules that turn hidden states into an embedding vector
 	pooledHead       bool                 // whether the head is a linear layer on the pooled embedding, not Hugging Face's head
 	baseClassifier   *sentence.Classifier // with pooledHead: the base model's own such layer, if training starts from it
+	balance          float64              // the weight of each layer's load-balancing loss, or 0
 	smoothing        float64              // label_smoothing_factor
 	temperature      float64              // the sampling temperature, or 0 if the task does not sample
 	samplings        []Sampling           // the batch shapes in which the job generates answers, as GRPO does
@@ -76,7 +77,7 @@ func (t task) forArchitecture(arch families.Architecture) task {
 }
 
 // taskOf returns the task that the settings name, or else the one that the base model was made for.
-func taskOf(settings Settings, arch families.Architecture) (task, error) {
+func taskOf(settings Settings, arch families.Architecture) (_ task, err error) {
 	own := ownTask(arch)
 	t := own
 	if other := arch.Describe().OtherHead; other != "" && settings.TaskType == "" {
@@ -126,6 +127,9 @@ func taskOf(settings Settings, arch families.Architecture) (task, error) {
 	t.recomputeFrom = settings.DeviceSettings().GradientCheckpointingFrom
 	t = t.forArchitecture(arch)
 
+	if t.balance, err = balanceWeight(settings, arch.Describe()); err != nil {
+		return t, err
+	}
 	if err := t.check(arch); err != nil {
 		return t, err
 	}

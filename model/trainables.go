@@ -239,7 +239,7 @@ func (t *trainables) packBuffer(p pack) (compute.Buffer, error) {
 
 // formatOf returns how a pack is stored on the device: with bf16, a large matrix is bfloat16.
 func (t *trainables) formatOf(p pack) precision.Format {
-	if t.task.bf16 && p.shape.Rank() == 2 && t.decls[p.tensors[0].decl].Matrix {
+	if t.task.bf16 && p.shape.Rank() >= 2 && t.decls[p.tensors[0].decl].Matrix {
 		return precision.BFloat16
 	}
 	return precision.Float32

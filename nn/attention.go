@@ -158,8 +158,10 @@ func softmax(x *Node) *Node {
 		e := Exp(Sub(x, StopGradient(ReduceAndKeep(x, ReduceMax, -1))))
 		return []*Node{Div(e, ReduceAndKeep(e, ReduceSum, -1))}
 	}
-	backward := func(y, dy []*Node) *Node {
-		return Mul(y[0], Sub(dy[0], ReduceAndKeep(Mul(y[0], dy[0]), ReduceSum, -1)))
-	}
+	backward := func(y, dy []*Node) *Node { return softmaxGradient(y[0], dy[0]) }
 	return customGradient(x, forward, backward)[0]
+}
+
+func softmaxGradient(y, dy *Node) *Node {
+	return Mul(y, Sub(dy, ReduceAndKeep(Mul(y, dy), ReduceSum, -1)))
 }

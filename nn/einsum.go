@@ -18,10 +18,12 @@ func (p Params) UseBF16() Params {
 	return p
 }
 
+func usesBF16(g *Graph) bool { return g.GetNodeByAlias(bf16Alias) != nil }
+
 // factor converts an operand of a matmul to bfloat16, if UseBF16 was called for the graph. If x was just converted
 // from bfloat16, XLA removes both conversions.
 func factor(x *Node) *Node {
-	if x.Graph().GetNodeByAlias(bf16Alias) == nil {
+	if !usesBF16(x.Graph()) {
 		return x
 	}
 	return ConvertDType(x, dtypes.BFloat16)

@@ -4,13 +4,14 @@ import . "github.com/gomlx/gomlx/core/graph"
 
 // Linear describes a linear layer y = x·W + bias and its input, for a fine-tuning method that changes the layer.
 type Linear struct {
-	X       *Node // [..., In]
-	W       *Node // [In, Out] if InOut, else [Out, In]
-	Bias    *Node // [Out] or nil
-	In, Out int
-	InOut   bool // whether W is stored transposed, as in GPT-2's Conv1D
-	Role    Role
-	Name    string // the name of parameter W
+	X           *Node // [..., In]
+	W           *Node // [In, Out] if InOut, else [Out, In]
+	Bias        *Node // [Out] or nil
+	In, Out     int
+	InOut       bool // whether W is stored transposed, as in GPT-2's Conv1D
+	Role        Role
+	Name        string // the name of parameter W
+	IsParameter bool   // whether W is a plain parameter in transformers, so that target_modules cannot select it
 }
 
 // Apply returns the output [..., Out] of the unmodified base layer, for an input [..., In].
@@ -55,7 +56,10 @@ func LinearOf(p Params, x *Node, out int, bias bool, std float64) *Node {
 
 // applyLinear applies a linear layer, including any change that the fine-tuning method makes to it.
 func applyLinear(p Params, m Linear) *Node {
-	p.b.modules = append(p.b.modules, p.path)
+	if !m.IsParameter {
+		p.b.modules = append(p.b.modules, p.path)
+	}
+
 	m.Role = p.role
 	if m.Name == "" {
 		m.Name = p.In("weight").path

@@ -6,7 +6,7 @@ import (
 )
 
 // Method is a fine-tuning method: which parameters it trains, and how it changes the
-// model. To change the model it also implements Linears, Embeddings, Biases, Inputs, KeysValues,
+// model. To change the model it also implements Linears, ExpertLinears, Embeddings, Biases, Inputs, KeysValues,
 // VirtualTokens, Residuals, Rates or Checker. Before the first step the model must
 // give the base model's outputs, unless the method's paper says otherwise.
 type Method interface {

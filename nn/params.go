@@ -54,6 +54,10 @@ type builder struct {
 	cache    *KVCache // set for text generation
 	flash    flashState
 
+	trained        int   // how often a trainable parameter has been used so far
+	balance        *Node // see BalanceLoad; may be nil
+	assumesGrouped bool  // see AssumeGroupedKernel
+
 	stacks []Layers          // the stacks of blocks built so far
 	unit   *UnitBuilder      // set if only one unit is built
 	at     Unit              // the current unit, if the whole graph is built
@@ -106,7 +110,7 @@ func (p Params) linearWeight(init Init, shape ...int) *Node {
 		Init:    init,
 		Decay:   true,
 		Matrix:  true,
-		InBlock: p.inBlock(),
+		InBlock: p.inBlock() && p.role != Router, // A router is small, and its rounding would change the experts.
 	})
 }
 
@@ -184,6 +188,9 @@ func (p Params) param(d Decl) *Node {
 		return u.zeros(p.b.graph, d.Shape)
 	}
 
+	if d.Key != "" {
+		p.b.trained++
+	}
 	if all := p.b.users[d.Name]; len(all) == 0 || all[len(all)-1] != p.b.at {
 		p.b.users[d.Name] = append(all, p.b.at)
 	}

@@ -23,6 +23,7 @@ const (
 	FinalNorm
 	TokenEmbeddings
 	LMHead
+	Router // computes the gates of experts
 )
 
 // Has reports whether r includes one of the roles.

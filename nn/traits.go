@@ -24,6 +24,9 @@ type Traits struct {
 	ScoreBias bool   // the head for whole texts has a bias
 	Conv1D    bool   // the blocks' linear layers store their weights as [in, out]
 
+	Experts     int     // the number of routed experts in each layer; 0 for a dense model
+	AuxLossCoef float64 // the weight of the load-balancing loss, or 0 if config.json has none
+
 	Recurrent []bool // whether each layer has a recurrent state instead of a KV cache; may be nil
 	NoPrefix  string // why the model does not support prefix tuning; "" if it does
 	NoPrompt  string // why the model does not support prompt tuning; "" if it does
@@ -138,6 +141,8 @@ type Names struct {
 	OtherRoots []string
 	// Multimodal says that the files also hold models for images or sound, which are listed in Unused.
 	Multimodal bool
+	// Renamed maps parts of names in published files to those of the model in transformers 5. No two may apply to one name.
+	Renamed map[string]string
 }
 
 // UnusedTensors are tensors that no graph needs.
@@ -158,7 +163,20 @@ func (n Names) ParamName(tensor string) string {
 	if first, _, _ := strings.Cut(tensor, "."); slices.Contains(n.Below, first) {
 		tensor = n.Root + "." + tensor
 	}
+	for old, current := range n.Renamed {
+		tensor = strings.Replace(tensor, old, current, 1)
+	}
 	return oldNames.Replace(tensor)
+}
+
+// SpelledLike undoes Renamed in a parameter's name, if the name of its tensor has the old spelling.
+func (n Names) SpelledLike(param, tensor string) string {
+	for old, current := range n.Renamed {
+		if strings.Contains(tensor, old) {
+			return strings.Replace(param, current, old, 1)
+		}
+	}
+	return param
 }
 
 // UnusedAs returns the entry of Unused that a tensor belongs to, or the zero value.

@@ -9,6 +9,8 @@ import (
 
 	"carillon/internal/texttable"
 	"carillon/job/recipe"
+	"carillon/methods"
+	"carillon/model"
 	"carillon/run"
 )
 
@@ -31,6 +33,7 @@ func (p *Plan) Announce(env run.Env) {
 		env.Emit(run.Warning{Text: fmt.Sprintf("learning_rate is %v; the exponent may lack its minus sign, as in 2e-4", rate)})
 	}
 	env.Note(p.describeMethod())
+	p.announceExperts(env)
 	p.AnnounceSettings(env)
 }
 
@@ -57,6 +60,24 @@ func (p *Plan) AnnounceSettings(env run.Env) {
 		summary = "chosen settings: " + strings.Join(pairs, " ")
 	}
 	env.Detail("settings for this data and model:"+table(rows), summary)
+}
+
+// announceExperts says where a mixture of experts differs from a dense model.
+func (p *Plan) announceExperts(env run.Env) {
+	if model.Traits(p.Spec.BaseModel).Experts == 0 {
+		return
+	}
+
+	isOfExperts := func(t model.Param) bool { return strings.Contains(t.Name, ".experts.") }
+	if p.Spec.LoRA != nil && !slices.ContainsFunc(p.Base.Trainables, isOfExperts) {
+		env.Note("LoRA leaves routed experts and routers frozen by default; to train the experts, set " + methods.TrainExperts)
+	}
+	if p.Spec.IA3 != nil {
+		env.Note("IA3 cannot scale the activations of routed experts")
+	}
+	if p.Spec.BaseBits() == 8 {
+		env.Note("with load_in_8bit, a CPU dequantizes all experts for each generated token; load_in_4bit avoids that")
+	}
 }
 
 // internalKeys say how the work is laid out, and when it is measured. The summary of the chosen settings omits them.

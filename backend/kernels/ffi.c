@@ -76,42 +76,116 @@ enum { METADATA_EXTENSION = 1, FFI_EXTENSION = 5 };               // types of ex
 enum { CREATE_ERROR = 0, POOL_SCHEDULE = 11, POOL_THREADS = 12 }; // indices into ffi.functions
 enum { RESOURCE_EXHAUSTED = 8 };                                  // an error code
 enum { WORTH_SHARING = 1 << 22, PIECES_PER_THREAD = 3, PIECE_COLUMNS = 64 };
+enum { BLOCK = 64, STRIP = 2 * BLOCK }; // values that share a scale, and columns of 4-bit weights that are expanded at a time
 
 static const kernels *_Atomic chosen;
 static pthread_key_t scratch_key;
 static atomic_long running; // number of batches being computed
 
-// scratch returns this thread's scratch memory for matmuls, or NULL if it cannot be allocated.
-static float *scratch(void) {
-	if (!pthread_getspecific(scratch_key)) {
-		pthread_setspecific(scratch_key, aligned_alloc(64, SCRATCH * sizeof(float)));
-	}
-	return pthread_getspecific(scratch_key);
-}
-
 // work is a batch of matmuls. Each is cut into pieces of width columns, which any thread may take.
 typedef struct {
 	product p;
 	long batch, cuts, width;
+	const int32_t *ends; // in a grouped matmul, group i has the rows from ends[i-1] to ends[i]; otherwise NULL
+	int sums_rows;       // whether those rows are the terms of the sums, as in a weight's gradient
+	expansion quantized; // if it has codes, they replace p.b
 	atomic_long next, done, users;
 } work;
 
+// scratch returns this thread's scratch memory for the work, or NULL if it cannot be allocated.
+static float *scratch(const work *w) {
+	static _Thread_local long allocated;
+
+	const long needed = SCRATCH + (w->quantized.codes ? STRIP * w->p.k : 0);
+	if (allocated < needed) {
+		free(pthread_getspecific(scratch_key));
+		pthread_setspecific(scratch_key, aligned_alloc(64, needed * sizeof(float)));
+		allocated = pthread_getspecific(scratch_key) ? needed : 0;
+	}
+	return pthread_getspecific(scratch_key);
+}
+
+// product_of returns matmul i of the batch.
+static product product_of(const work *w, long i) {
+	product p = w->p;
+	long first = i * p.m, rows = p.m;
+	if (w->ends) {
+		first = i > 0 ? w->ends[i - 1] : 0;
+		rows = w->ends[i] - first;
+	}
+
+	if (w->sums_rows) {
+		p.a += first * p.m;
+		p.b += first * p.n;
+		p.c += i * p.m * p.n;
+		p.k = rows;
+	} else {
+		p.a += first * p.k;
+		p.b += w->quantized.codes ? 0 : i * p.k * p.n;
+		p.c += first * p.n;
+		p.m = rows;
+	}
+	return p;
+}
+
+// expand_range writes the values [from, from + count) of a quantized tensor to y. Both are multiples of BLOCK.
+static void expand_range(expansion e, long from, long count, float *y) {
+	e.codes += from / 2;
+	e.scales += from / BLOCK;
+	e.blocks = count / BLOCK;
+	e.y = y;
+	atomic_load(&chosen)->expand(&e);
+}
+
+// multiply_quantized computes columns [from, to) of p, whose b is matrix i of a quantized tensor. It expands one strip of columns at a
+// time, which stays in the cache.
+static void multiply_quantized(const product *p, expansion e, long i, long from, long to, float *memory) {
+	const long start = i * p->k * p->n;
+	float *values = memory + SCRATCH;
+
+	for (; from < to; from += STRIP) {
+		const long width = to - from < STRIP ? to - from : STRIP;
+		product strip = *p;
+		strip.b = values;
+		strip.c += from;
+
+		if (p->bk == 1) {
+			expand_range(e, start + from * p->k, width * p->k, values);
+		} else {
+			strip.bk = width;
+			for (long k = 0; k < p->k; k++) {
+				expand_range(e, start + k * p->n + from, width, values + k * width);
+			}
+		}
+		atomic_load(&chosen)->multiply(&strip, 0, width, memory);
+	}
+}
+
+// compute_piece computes one piece. It does not read the weights of a group without rows.
+static void compute_piece(const work *w, long piece, float *memory) {
+	const product p = product_of(w, piece / w->cuts);
+	if (p.m == 0 || p.k == 0) {
+		return;
+	}
+
+	const long from = piece % w->cuts * w->width;
+	const long to = from + w->width < p.n ? from + w->width : p.n;
+	if (w->quantized.codes) {
+		multiply_quantized(&p, w->quantized, piece / w->cuts, from, to, memory);
+	} else {
+		atomic_load(&chosen)->multiply(&p, from, to, memory);
+	}
+}
+
 // take_pieces computes pieces until none is left. A thread without scratch memory takes none.
-static void take_pieces(work *w, float *memory) {
+static void take_pieces(work *w) {
+	float *memory = scratch(w);
 	if (!memory) {
 		return;
 	}
 
 	for (long i = w->next++; i < w->batch * w->cuts; i = w->next++) {
-		const long b = i / w->cuts;
-		product p = w->p;
-		p.a += b * p.m * p.k;
-		p.b += b * p.k * p.n;
-		p.c += b * p.m * p.n;
-
-		const long from = i % w->cuts * w->width;
-		const long to = from + w->width;
-		atomic_load(&chosen)->multiply(&p, from, to < p.n ? to : p.n, memory);
+		compute_piece(w, i, memory);
 		w->done++;
 	}
 }
@@ -125,7 +199,7 @@ static void leave(work *w) {
 
 // help runs on a thread of XLA's pool.
 static void help(void *w) {
-	take_pieces(w, scratch());
+	take_pieces(w);
 	leave(w);
 }
 
@@ -148,7 +222,8 @@ static long threads_for(const frame *f, const work *w) {
 
 // share does the work together with threads of XLA's pool.
 static void share(const frame *f, work *w, long threads) {
-	long cuts = (PIECES_PER_THREAD * threads + w->batch - 1) / w->batch;
+	const long busy = w->ends && !w->sums_rows && w->p.m < w->batch ? w->p.m : w->batch; // In generation, most groups are empty.
+	long cuts = (PIECES_PER_THREAD * threads + busy - 1) / busy;
 	w->width = (w->p.n + cuts * PIECE_COLUMNS - 1) / (cuts * PIECE_COLUMNS) * PIECE_COLUMNS;
 	w->cuts = (w->p.n + w->width - 1) / w->width;
 	w->users = 1;
@@ -166,7 +241,7 @@ static void share(const frame *f, work *w, long threads) {
 		}
 	}
 
-	take_pieces(w, scratch());
+	take_pieces(w);
 	while (w->done < w->batch * w->cuts) {
 		sched_yield();
 	}
@@ -202,14 +277,25 @@ static void *out_of_memory(const frame *f) {
 	return f->api->functions[CREATE_ERROR](&e);
 }
 
+// set_groups makes the work a grouped matmul, and clears the results that no group may write.
+static void set_groups(work *w, const buffers *args, int sums_rows) {
+	buffer **in = args->items;
+	w->ends = (void *)in[args->count - 1]->data;
+	w->sums_rows = sums_rows;
+	if (args->count > 3) {
+		w->quantized = (expansion){.codes = (void *)in[1]->data, .scales = in[2]->data, .levels = in[3]->data};
+	}
+
+	const long from = sums_rows ? 0 : w->ends[w->batch - 1];
+	const long to = sums_rows ? w->batch * w->p.m : w->p.m;
+	memset(w->p.c + from * w->p.n, 0, (to - from) * w->p.n * sizeof(float));
+}
+
 // The handlers return an error, or NULL. kernels.go says what their attribute holds.
 
 static void *handle_product(const frame *f) {
 	if (tell_version(f)) {
 		return NULL;
-	}
-	if (!scratch()) {
-		return out_of_memory(f);
 	}
 
 	const int64_t *d = f->attributes.items[0]->data;
@@ -226,6 +312,12 @@ static void *handle_product(const frame *f) {
 		.bn = d[7],
 	};
 	work alone = {.p = p, .batch = d[0], .cuts = 1, .width = p.n};
+	if (f->args.count > 2) {
+		set_groups(&alone, &f->args, d[8]);
+	}
+	if (!scratch(&alone)) {
+		return out_of_memory(f);
+	}
 
 	long threads = threads_for(f, &alone);
 	work *shared = threads > 1 ? malloc(sizeof alone) : NULL;
@@ -233,7 +325,7 @@ static void *handle_product(const frame *f) {
 		*shared = alone;
 		share(f, shared, threads);
 	} else {
-		take_pieces(&alone, scratch());
+		take_pieces(&alone);
 	}
 	return NULL;
 }

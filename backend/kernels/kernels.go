@@ -93,6 +93,23 @@ func MatMul(batch, m, n, k int, aTransposed, bTransposed bool) Call {
 	return Call{Target: "carillon_product", Sizes: []int{batch, m, n, k, am, ak, bk, bn}}
 }
 
+// GroupedMatMul returns the call for c [m, n], in which each group of the rows of a [m, k] is multiplied by its matrix in b
+// [groups, k, n], or if transposed [groups, n, k]. The last operand, int32 [groups], has the row after each group's last. Later rows
+// of c are 0. The three operands of Expansion may stand for b, if its last axis has whole blocks.
+func GroupedMatMul(groups, m, n, k int, bTransposed bool) Call {
+	call := MatMul(groups, m, n, k, false, bTransposed)
+	call.Sizes = append(call.Sizes, 0)
+	return call
+}
+
+// GroupedWeightGradient returns the call for c [groups, m, n], which has aᵀ·b for each group of the rows of a [k, m] and b [k, n]. The
+// last operand is that of GroupedMatMul.
+func GroupedWeightGradient(groups, m, n, k int) Call {
+	call := MatMul(groups, m, n, k, true, false)
+	call.Sizes = append(call.Sizes, 1)
+	return call
+}
+
 // Sum returns the call for y [outer, inner], the sum of x [outer, k, inner] over its middle axis.
 func Sum(outer, k, inner int) Call {
 	return Call{Target: "carillon_sum", Sizes: []int{outer, k, inner}}

@@ -61,6 +61,7 @@ type Config struct {
 	AttentionMultiplier   float64 `json:"attention_multiplier"`
 	LogitsScaling         float64 `json:"logits_scaling"` // divisor of the logits
 
+	expertsConfig
 	gemma4Config
 	granite4Config
 	hybridConfig
@@ -102,6 +103,7 @@ func parseFields(fields nn.Fields, root string) (m Model, err error) {
 
 	m.Config.validate(&check)
 	m.checkHybrid(&check)
+	m.checkExperts(&check)
 
 	impliedType := slidingIf(m.window() > 0)
 	hasOtherType := slices.ContainsFunc(m.LayerTypes, func(layerType string) bool { return layerType != impliedType })

@@ -78,7 +78,7 @@ func (b *block) apply(x *Node, perLayerInputs []*Node) *Node {
 	a := m.norm(p, nn.PostAttentionNorm, mix(m.norm(p, nn.AttentionNorm, x)))
 	x = nn.AddResidual(p.In("attention_adapters"), nn.Residual{X: x, A: nn.Scale(a, m.ResidualMultiplier)})
 
-	f := m.norm(p, nn.PostFeedForwardNorm, b.feedForward(m.norm(p, nn.FeedForwardNorm, x)))
+	f := m.norm(p, nn.PostFeedForwardNorm, b.feedForward(x))
 	x = nn.AddResidual(p.In("output_adapters"), nn.Residual{X: x, A: nn.Scale(f, m.ResidualMultiplier), FeedForward: true})
 
 	if len(perLayerInputs) > 0 {
@@ -208,8 +208,21 @@ func (b *block) queryScale() *Node {
 	return Reshape(scale, at.Shape().Dim(0), 1, -1, 1)
 }
 
-// feedForward is down(act(gate(x))·up(x)) (Shazeer, 2020, https://arxiv.org/abs/2002.05202).
+// feedForward applies the feed-forward sublayer, with the norm before it, to the residual stream.
 func (b *block) feedForward(x *Node) *Node {
+	normalized := b.m.norm(b.p, nn.FeedForwardNorm, x)
+
+	switch {
+	case b.m.EnableMoEBlock:
+		return b.addGemma4Experts(x, b.mlp(normalized))
+	case b.m.hasExperts():
+		return b.sparseFeedForward(normalized)
+	}
+	return b.mlp(normalized)
+}
+
+// mlp is down(act(gate(x))·up(x)) (Shazeer, 2020, https://arxiv.org/abs/2002.05202).
+func (b *block) mlp(x *Node) *Node {
 	var gateUp []*Node
 	if b.m.fusedGateUp {
 		gateUp = nn.SplitLast(b.project(nn.Gate|nn.Up, x, 2*b.mlpWidth), b.mlpWidth, b.mlpWidth)

@@ -29,7 +29,6 @@ const graniteAttention = "attention"
 // granite4Config holds the keys that only Granite 4 has.
 type granite4Config struct {
 	SharedIntermediateSize int    `json:"shared_intermediate_size"`
-	NumLocalExperts        int    `json:"num_local_experts"`
 	PositionEmbeddingType  string `json:"position_embedding_type"`
 }
 
@@ -47,7 +46,7 @@ func normalizeGranite4(c *Config, check *nn.ConfigCheck) {
 	}
 
 	check.Refuse(hasMamba, "layer_types gives the model Mamba layers, which are not supported; expected attention in every layer")
-	check.Refuse(c.NumLocalExperts != 0, "num_local_experts is %d, but experts are not supported; expected 0", c.NumLocalExperts)
+	check.Refuse(c.NumLocalExperts != 0, "num_local_experts is %d, but Granite 4's experts are not supported; expected 0", c.NumLocalExperts)
 	check.Refuse(c.PositionEmbeddingType != "rope", "position_embedding_type is %q; expected rope", c.PositionEmbeddingType)
 	check.Size("shared_intermediate_size", c.SharedIntermediateSize, 1, nn.MaxSize)
 

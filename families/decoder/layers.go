@@ -179,5 +179,6 @@ func (m Model) traits(root string) nn.Traits {
 	}
 
 	m.addGemma4Traits(&t)
+	m.addExpertTraits(&t)
 	return t
 }

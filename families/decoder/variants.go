@@ -14,6 +14,7 @@ type variant struct {
 	aliases  map[string]string // maps the variant's names of config.json keys to the names in Config
 	others   nn.Keys           // keys that occur in published config.json files, but that transformers ignores
 	modules  modules
+	expertModules
 
 	// layerType returns the type of a layer if config.json has no layer_types. If it is nil, all layers have
 	// sliding attention if a sliding window is configured, and full attention otherwise.
@@ -85,14 +86,7 @@ var variants = map[string]variant{
 		defaults:  `{` + qwenDefaults + `, "head_dim": 128, "attention_bias": false}`,
 		layerType: qwenLayer, qkNorm: eachHead,
 	},
-	"qwen3_5_text": {
-		defaults: `{"num_key_value_heads": 4, "head_dim": 256, "attention_bias": false, "partial_rotary_factor": 0.25,
-			"full_attention_interval": 4, "linear_conv_kernel_dim": 4, "linear_key_head_dim": 128, "linear_value_head_dim": 128,
-			"linear_num_key_heads": 16, "linear_num_value_heads": 32}`,
-		others:    nn.Keys{Harmless: "mtp_*", Neutral: `attn_output_gate=true mlp_only_layers=[] output_gate_type="swish"|"silu"`},
-		layerType: func(c Config, i int) string { return fullEvery(c.FullAttentionInterval, i, linearAttention) },
-		recurrent: linearAttention, offsetNorm: true, qkNorm: eachHead, gatedAttention: true, partialRotary: true, sinceVersion5: true,
-	},
+	"qwen3_5_text": qwen35,
 	"gemma2": {
 		defaults: `{` + gemmaDefaults + `, "vocab_size": 256000, "max_position_embeddings": 8192, "sliding_window": 4096,
 			"query_pre_attn_scalar": 256, "attn_logit_softcapping": 50, "final_logit_softcapping": 30}`,
@@ -142,9 +136,23 @@ var variants = map[string]variant{
 		},
 		layerType: lfm2Layer, recurrent: shortConv, modules: lfm2Modules, qkNorm: eachHead,
 	},
+
+	"granitemoe": variant{defaults: `{` + graniteDefaults + `}`}.withExperts(graniteExperts, twoOfEight),
+	"mixtral": variant{
+		defaults: `{"num_key_value_heads": 8, "rms_norm_eps": 1e-5, "rope_theta": 1e6, "sliding_window": null}`,
+		uniform:  true,
+	}.withExperts(mixtralExperts, twoOfEight),
+	"qwen3_moe": variant{
+		defaults: `{"num_key_value_heads": 4, "sliding_window": 4096, "use_sliding_window": false, "attention_bias": false}`,
+		others:   nn.Keys{Neutral: "qkv_bias=false use_qk_norm=true shared_expert_intermediate_size=0"},
+		uniform:  true, qkNorm: eachHead,
+	}.withExperts(qwenExperts, `"num_local_experts": 128, "num_experts_per_tok": 8, "moe_intermediate_size": 768, "norm_topk_prob": false`),
+	"qwen3_5_moe_text": qwen35.withSharedExpert().withExperts(qwenExperts, `"num_key_value_heads": 2, "num_local_experts": 256,
+		"num_experts_per_tok": 8, "moe_intermediate_size": 512, "shared_expert_intermediate_size": 512`),
 }
 
 const (
+	twoOfEight    = `"num_local_experts": 8, "num_experts_per_tok": 2`
 	qwenDefaults  = `"num_key_value_heads": 32, "sliding_window": 4096, "use_sliding_window": false, "max_window_layers": 28`
 	gemmaDefaults = `"hidden_size": 2304, "intermediate_size": 9216, "num_attention_heads": 8, "num_key_value_heads": 4, "head_dim": 256,
 		"hidden_act": "gelu_pytorch_tanh", "tie_word_embeddings": true, "attention_bias": false`
@@ -155,19 +163,34 @@ var (
 	gemmaAliases = map[string]string{"hidden_activation": "hidden_act"}
 )
 
+var qwen35 = variant{
+	defaults: `{"num_key_value_heads": 4, "head_dim": 256, "attention_bias": false, "partial_rotary_factor": 0.25,
+			"full_attention_interval": 4, "linear_conv_kernel_dim": 4, "linear_key_head_dim": 128, "linear_value_head_dim": 128,
+			"linear_num_key_heads": 16, "linear_num_value_heads": 32}`,
+	others:    nn.Keys{Harmless: "mtp_*", Neutral: `attn_output_gate=true mlp_only_layers=[] output_gate_type="swish"|"silu"`},
+	layerType: func(c Config, i int) string { return fullEvery(c.FullAttentionInterval, i, linearAttention) },
+	recurrent: linearAttention, offsetNorm: true, qkNorm: eachHead, gatedAttention: true, partialRotary: true, sinceVersion5: true,
+}
+
 // gemma4 returns a Gemma 4 variant. defaults contains additional JSON members, without braces.
 func gemma4(defaults string) variant {
 	return variant{
 		defaults: `{` + gemmaDefaults + `, ` + defaults + `, "vocab_size": 262144, "vocab_size_per_layer_input": 262144,
 			"final_logit_softcapping": null, "global_head_dim": 512, "num_global_key_value_heads": null, "per_layer_config": null,
+			"enable_moe_block": false, "num_local_experts": null, "num_experts_per_tok": null, "moe_intermediate_size": null,
 			"attention_k_eq_v": false, "num_kv_shared_layers": 0, "use_double_wide_mlp": false, "rope_parameters": {
 			"sliding_attention": {}, "full_attention": {"rope_type": "proportional", "partial_rotary_factor": 0.25, "rope_theta": 1e6}}}`,
 		others: nn.Keys{
-			Harmless: "num_experts top_k_experts moe_intermediate_size expert_intermediate_size",
-			Neutral:  `enable_moe_block=false use_bidirectional_attention=null|"vision" hidden_size_per_layer_input=0|null`,
+			Harmless: "expert_intermediate_size",
+			Neutral:  `use_bidirectional_attention=null|"vision" hidden_size_per_layer_input=0|null`,
 		},
 		layerType: func(c Config, i int) string { return slidingIf((i+1)%6 != 0 && i+1 < c.NumHiddenLayers) },
-		aliases:   gemmaAliases, modules: gemmaModules, scaledEmbeddings: true, qkNorm: eachHead, valueNorm: true, unscaledScores: true,
+		aliases: map[string]string{
+			"hidden_activation": "hidden_act",
+			"num_experts":       "num_local_experts",
+			"top_k_experts":     "num_experts_per_tok",
+		},
+		modules: gemmaModules, scaledEmbeddings: true, qkNorm: eachHead, valueNorm: true, unscaledScores: true,
 		partialRotary: true, layerScalar: true, sinceVersion5: true,
 	}
 }

@@ -78,8 +78,8 @@ var foreignKeys = []foreignKey{
 	},
 	{
 		unsupported,
-		"*moe* *_experts experts_implementation expert_* lora_target_parameters lora.target_parameters",
-		"Carillon has no mixtures of experts",
+		"*moe* *_experts experts_implementation expert_*",
+		"there is one implementation of experts, and no expert parallelism; lora.target_parameters trains them",
 	},
 	{
 		unsupported, "model_config overrides_of_model_config rope_scaling tokenizer_use_mistral_common mixture_of_depths use_llama_pro",

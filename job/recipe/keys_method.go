@@ -147,8 +147,17 @@ func loraKeys() []key {
 			reason: "it suits every model, unlike PEFT's lists",
 			check: func(r *resolver) string {
 				names := r.spec.LoRA.TargetModules
-				return when(len(names) == 0 || slices.Contains(names, ""),
+				return when(len(names)+len(r.spec.LoRA.TargetParameters) == 0 || slices.Contains(names, ""),
 					"a name is missing; expected module names such as c_attn, or all-linear")
+			},
+			remote: anyValue,
+		},
+		{
+			name: "lora.target_parameters",
+			check: func(r *resolver) string {
+				l := r.spec.LoRA
+				return when(len(l.TargetParameters) > 0 && (l.UseDoRA || l.LoraDropout > 0),
+					"PEFT cannot load these with DoRA or dropout; expected lora.use_dora: false and lora.lora_dropout: 0")
 			},
 			remote: anyValue,
 		},

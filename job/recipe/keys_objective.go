@@ -216,6 +216,18 @@ func regularizationKeys() []key {
 			trainingOnly: true,
 		},
 		{
+			name: "router_aux_loss_coef",
+			doc:  "the base model's if it is above 0, and otherwise 0.001",
+			check: func(r *resolver) string {
+				if c := r.spec.RouterAuxLossCoef; c != nil {
+					return when(*c < 0 || *c > 100, "%v; expected 0 to 100", *c)
+				}
+				return ""
+			},
+			remote:       anyValue,
+			trainingOnly: true,
+		},
+		{
 			name:   "kl_weight",
 			doc:    "0, no penalty",
 			bounds: between(0, 1e6),

@@ -13,13 +13,14 @@ import (
 
 // aliases maps accepted alternative spellings, such as Axolotl's flat ones, to Carillon's keys.
 var aliases = map[string]string{
-	"adapter":             "method",
-	"lora_r":              "lora.r",
-	"lora_alpha":          "lora.lora_alpha",
-	"lora_dropout":        "lora.lora_dropout",
-	"lora_target_modules": "lora.target_modules",
-	"lora_model_dir":      "init_from",
-	"group_by":            "split_by",
+	"adapter":                "method",
+	"lora_r":                 "lora.r",
+	"lora_alpha":             "lora.lora_alpha",
+	"lora_dropout":           "lora.lora_dropout",
+	"lora_target_modules":    "lora.target_modules",
+	"lora_target_parameters": "lora.target_parameters",
+	"lora_model_dir":         "init_from",
+	"group_by":               "split_by",
 
 	"lora_modules_to_save": "lora.modules_to_save",
 	"peft_use_dora":        "lora.use_dora",

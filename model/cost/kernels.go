@@ -94,6 +94,9 @@ func (l *kernelList) addInput(kernel, in *Node) (bytes int64) {
 
 	switch {
 	case kernel.Type() == NodeTypeGather:
+		if behindBarrier {
+			l.store(in)
+		}
 		return min(resultBytes(kernel), resultBytes(in))
 	case kindOf(kernel) == needsStoredInputs:
 		l.store(in)

@@ -290,7 +290,20 @@ func (l *Lane) Backward() (_ *model.Backward, err error) {
 	l.eachRow(weights, func(r *objectives.Row, w []float32) { copy(w, convert[float32](r.Gradient)) })
 
 	l.weighted = true
-	return l.backward, l.backward.SetWeights(weights)
+	return l.backward, l.backward.SetWeights(weights, l.targets())
+}
+
+// targets returns the lane's share of the number by which a step divides its gradient, or 0 if layOut may have skipped the lane.
+func (l *Lane) targets() int64 {
+	task := l.session.Task()
+
+	switch {
+	case task.Groups().InBatch:
+		return int64(len(l.groups))
+	case task.Example() == tasks.Prompt && !slices.ContainsFunc(l.groups, objectives.Group.HasSignal):
+		return 0
+	}
+	return l.counters[allreduce.Tokens]
 }
 
 // Free releases the lane's activations. The outputs and their gradients are kept, so Backward can still be called.

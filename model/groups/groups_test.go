@@ -208,3 +208,23 @@ func TestSamplerAndTrainerHaveEqualLogProbabilities(t *testing.T) {
 		})
 	}
 }
+
+// The step divides by the number of pairs, so the same pair twice must give twice the gradient, also of the load-balancing loss.
+func TestTheBalancingLossCountsPairs(t *testing.T) {
+	norm := func(coefficient float64, pairs int) float64 {
+		spec := model.Settings{Tuning: job.Tuning{Method: "full"}, Objective: job.Objective{RouterAuxLossCoef: &coefficient}}
+		f := newFixture(t, backendtest.Go(t), "families/models/mixtral", tasks.DPO, spec)
+
+		batch := shard.Batch{Len: 8, Rows: 2 * pairs, Groups: slices.Repeat(batchesOf(2)[1].Groups, pairs)}
+		_, gradient := f.step([]shard.Batch{batch}, false)
+		return floats.Norm(convert[float64](gradient), 2)
+	}
+
+	one := norm(100, 1)
+	if two := norm(100, 2); math.Abs(two/one-2) > 1e-3 {
+		t.Errorf("the gradient's norm is %v for a pair, and %v for two", one, two)
+	}
+	if without := norm(0, 1); one < 2*without {
+		t.Errorf("the gradient's norm is %v, and %v without the loss", one, without)
+	}
+}

@@ -70,6 +70,16 @@ func TestOneHash(t *testing.T) {
 	})
 }
 
+func TestExpertsHaveOneHash(t *testing.T) {
+	notInShort(t)
+	begin(t)
+
+	for _, set := range []string{"method=lora lora.target_parameters=[gate_up_proj,down_proj]", "method=full"} {
+		j := newJob(t, tiny("qwen3_moe", oneKeyHead, experts), tasks.CausalLM, strings.Fields(set)...)
+		checkSameBits(t, newMachine(t, "l4,l4").train(j), newMachine(t, "l4").train(j))
+	}
+}
+
 // emptyProgramCache returns an environment variable that gives Carillon a cache with the installed plugins and nothing else.
 func emptyProgramCache(t *testing.T) string {
 	t.Helper()

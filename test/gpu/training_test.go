@@ -115,7 +115,16 @@ var trainingCases = []trainingCase{
 	{gpu: "rtx5090", config: tiny("ministral", oneKeyHead), task: tasks.CausalLM, method: "full", set: "bf16=true flash_attention=true"},
 	{gpu: "a100", config: multimodal("gemma4_unified", tiny("gemma4_unified_text", oneKeyHead, `"global_head_dim": 8`)),
 		task: tasks.CausalLM, method: "lora", set: "bf16=true kl_weight=1 kl_texts=1"},
+
+	{gpu: "h100", config: tiny("qwen3_moe", oneKeyHead, experts), task: tasks.CausalLM, method: "lora", generate: greedy,
+		set: "lora.target_parameters=[gate_up_proj,down_proj] load_in_4bit=true"},
+	{gpu: "a100", config: tiny("mixtral", oneKeyHead), task: tasks.CausalLM, method: "full"},
+	{gpu: "l4", config: tiny("granitemoe", oneKeyHead), task: tasks.CausalLM, method: "lora", set: "bf16=true gradient_checkpointing=true"},
+	{gpu: "t4", task: tasks.CausalLM, method: "lora", config: multimodal("qwen3_5_moe",
+		tiny("qwen3_5_moe_text", oneKeyHead, experts, `"full_attention_interval": 1, "shared_expert_intermediate_size": 8`))},
 }
+
+const experts = `"num_experts": 4, "num_experts_per_tok": 2, "moe_intermediate_size": 8`
 
 var (
 	gemma4 = tiny("gemma4_text", oneKeyHead, twoLayers, `"global_head_dim": 8, "layer_types": ["full_attention", "full_attention"],

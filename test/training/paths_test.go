@@ -94,6 +94,7 @@ var useCases = []useCase{
 		set: []string{"chat_template=zephyr"}, columns: "instruction input"},
 	{name: "chats", config: longLlama, set: []string{"chat_template=zephyr"},
 		record: `{"system": "Be brief.", "messages": [{"role": "user", "content": "TEXT"}, {"role": "assistant", "content": "yes N"}]}`},
+	{name: "experts", config: mixture, record: `{"prompt": "TEXT", "completion": "yes N"}`, set: []string{onExperts}},
 	{name: "dpo", config: longLlama, record: preference},
 	{name: "simpo", config: longLlama, record: preference, set: []string{"task_type=simpo", "chat_template=zephyr"}},
 	{name: "orpo", config: longLlama, record: preference, set: []string{"task_type=orpo"}},
@@ -194,7 +195,7 @@ func (c useCase) train(t *testing.T) *use {
 	u.evaluate(t, p)
 
 	options := carillon.ExportOptions{Format: carillon.Merged, NoReference: true}
-	if u.Task.Output() == tasks.NextTokens {
+	if u.Task.Generates() && c.config == longLlama {
 		options.Format = carillon.GGUF
 		options.Dtype = "f16"
 	}
@@ -384,6 +385,9 @@ func (u *use) checkExportedPrompt(t *testing.T) {
 		return
 	}
 	check("the chat template", must(must(chat.Open("", tok)).Prompt(chat.Conversation{Messages: u.messages()})))
+	if u.GGUF == "" {
+		return
+	}
 
 	_, source, _ := strings.Cut(string(must(os.ReadFile(filepath.Join(u.Merged, export.Modelfile)))), `TEMPLATE """`)
 	source, _, _ = strings.Cut(source, `"""`)

@@ -102,6 +102,8 @@ var pinnedJobs = []pinnedJob{
 		forThreeNodes + " sample_packing=true sequence_len=32"},
 	{"modernbert", classes.on(tiny("modernbert", `"local_attention": 4`)), forThreeNodes},
 	{"mpnet", classes.on(tiny("mpnet", `"architectures": ["MPNetForMaskedLM"]`)), forThreeNodes + " method=full"},
+	{"experts lora", answers.on(mixture), forThreeNodes + " " + onExperts},
+	{"experts full", answers.on(mixture), forThreeNodes + " method=full"},
 }
 
 // forThreeNodes marks the jobs that TestPinnedAdaptersWithFaults trains, too.
@@ -229,8 +231,8 @@ func TestPinnedAdaptersWithFaults(t *testing.T) {
 		}
 		t.Run(j.name, func(t *testing.T) {
 			t.Parallel()
-			if j.task.name.HasGroups() {
-				checkGroupsWithFaults(t, onCPU, j, pins[j.name].adapter)
+			if j.task.name.HasGroups() || j.task.config == mixture {
+				checkEachPhaseWithFaults(t, onCPU, j, pins[j.name].adapter)
 				return
 			}
 
@@ -244,8 +246,8 @@ func TestPinnedAdaptersWithFaults(t *testing.T) {
 	}
 }
 
-// checkGroupsWithFaults kills a node in each phase of a step, lets others join, and resumes a paused job on three nodes.
-func checkGroupsWithFaults(t *testing.T, e carillon.Env, j pinnedJob, want string) {
+// checkEachPhaseWithFaults kills a node in each phase of a step, lets others join, and resumes a paused job on three nodes.
+func checkEachPhaseWithFaults(t *testing.T, e carillon.Env, j pinnedJob, want string) {
 	train := func(p *carillon.Plan, drills string, pause uint64) *carillon.Run {
 		// Train fails if a drill does not fire.
 		runner := carillon.Local{Drills: must(job.ParseDrills(drills)), Coordinators: 1}

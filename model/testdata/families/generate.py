@@ -7,6 +7,7 @@ Of logits and gradients the files keep only a sample, unless COMPLETE=1 is set:
   cases/NAME/base.*               batch, logits, loss, the gradient of every parameter (names as in the model in memory)
   cases/NAME/lora.*               a LoRA with non-zero B on the same batch
   cases/NAME/long.*               the same as base, for the longer rows of BLOCKWISE
+  cases/mixtral/balanced.*        the same as base, with the gradient of a load-balancing loss of weight 1
   cases/NAME/generate.json        twelve greedy tokens, computed without a cache
 
 The reference runs in float64 on the weights that were read back from the file. Each model is checked:
@@ -50,6 +51,11 @@ MINISTRAL3 = dict(SMALL, head_dim=16, rope_parameters=rope(1000, "yarn", factor=
                                                           mscale=1.0, mscale_all_dim=1.0, llama_4_scaling_beta=0.3))
 QWEN35 = dict(SMALL, num_hidden_layers=3, head_dim=16, layer_types=[L, L, F], linear_key_head_dim=8, linear_value_head_dim=12, linear_num_key_heads=2,
               linear_num_value_heads=4, rope_parameters=rope(1000, partial_rotary_factor=0.5, mrope_section=[2, 1, 1], mrope_interleaved=True))
+QWEN35_VISION = dict(image_token_id=255, video_token_id=254, vision_start_token_id=253, vision_end_token_id=252,
+                     vision_config=dict(depth=1, hidden_size=16, intermediate_size=16, num_heads=2, patch_size=4, out_hidden_size=32, num_position_embeddings=4))
+QWEN_EXPERTS = dict(num_experts=6, num_experts_per_tok=3, moe_intermediate_size=8)
+QWEN35_MOE = dict(QWEN35, **QWEN_EXPERTS, num_hidden_layers=2, layer_types=[L, F], shared_expert_intermediate_size=12)
+EXPERTS = dict(target_modules=["q_proj"], target_parameters=["gate_up_proj", "down_proj"])
 EYES = dict(hidden_size=16, intermediate_size=16, num_hidden_layers=1, num_attention_heads=2, image_size=8, patch_size=4)
 TOWER = dict(target_modules=r".*language_model\..*\.(\w*_proj\w*)")
 
@@ -100,8 +106,15 @@ SPECS = {
     # hybrids
     "lfm2": spec("Lfm2ForCausalLM", dict(SMALL, num_hidden_layers=3, layer_types=[C, F, C], intermediate_size=100, block_multiple_of=8, rope_parameters=rope(1000))),
     "qwen3_5": spec("Qwen3_5ForCausalLM", QWEN35, dict(rope_parameters=dict(QWEN35["rope_parameters"], partial_rotary_factor=1.0)), lengths=LONG),
-    "qwen3_5-wrapped": spec("Qwen3_5ForConditionalGeneration", dict(text_config=QWEN35, image_token_id=255, video_token_id=254, vision_start_token_id=253, vision_end_token_id=252,
-                            vision_config=dict(depth=1, hidden_size=16, intermediate_size=16, num_heads=2, patch_size=4, out_hidden_size=32, num_position_embeddings=4)), lora=TOWER),
+    "qwen3_5-wrapped": spec("Qwen3_5ForConditionalGeneration", dict(text_config=QWEN35, **QWEN35_VISION), lora=TOWER),
+    # mixtures of experts
+    "granitemoe": spec("GraniteMoeForCausalLM", dict(SMALL, intermediate_size=8, num_local_experts=6, num_experts_per_tok=3, residual_multiplier=0.4,
+                       tie_word_embeddings=True), dict(num_experts_per_tok=2), lora=EXPERTS),
+    "mixtral": spec("MixtralForCausalLM", dict(SMALL, intermediate_size=8, num_local_experts=6, sliding_window=6), dict(num_experts_per_tok=3), lora=EXPERTS),
+    "qwen3_moe": spec("Qwen3MoeForCausalLM", dict(SMALL, **QWEN_EXPERTS), dict(norm_topk_prob=True), dict(num_local_experts=None, num_experts=6), lora=EXPERTS),
+    "qwen3_5_moe": spec("Qwen3_5MoeForCausalLM", QWEN35_MOE, dict(num_experts_per_tok=2), lora=EXPERTS),
+    "qwen3_5_moe-wrapped": spec("Qwen3_5MoeForConditionalGeneration", dict(QWEN35_VISION, text_config=QWEN35_MOE), lora=EXPERTS),
+    "gemma4-moe": spec("Gemma4ForCausalLM", dict(GEMMA4, enable_moe_block=True, tie_word_embeddings=False, num_experts=6, top_k_experts=3, moe_intermediate_size=8), dict(top_k_experts=2), lora=EXPERTS),
     # encoders
     "modernbert-cls": spec("ModernBertForSequenceClassification", dict(ENCODER, num_hidden_layers=4, local_attention=6, classifier_pooling="mean", pad_token_id=0, bos_token_id=1,
                            eos_token_id=2, cls_token_id=1, sep_token_id=2, rope_parameters={S: rope(100), F: rope(10000)}), dict(local_attention=8, classifier_pooling="cls"),
@@ -147,6 +160,27 @@ def randomise(model, name):
         else:
             value = n * (0.5 if "relative_attention_bias" in key or ".conv" in key and p.ndim == 3 else 0.2 if "embed" in key else 0.15)
         p.data.copy_(value)
+    if any(".experts." in key for key in model.state_dict()):
+        skew_routing(model)
+
+
+@torch.no_grad()
+def skew_routing(model):
+    """All embeddings share a large component, by which the first layer gives expert 0 all tokens, and expert 1 none."""
+    model.get_input_embeddings().weight[:, 0] = 4
+    router = next(p for key, p in model.named_parameters() if key.endswith((".gate.weight", "router.weight", "router.proj.weight")))
+    router[:, 0] = 0
+    router[:2] = 0
+    router[0, 0], router[1, 0] = 0.5, -0.5
+
+
+def check_routing(model, task, batch):
+    chosen = []
+    hooks = [m.register_forward_pre_hook(lambda _, args: chosen.append(args[1])) for key, m in model.named_modules() if key.endswith(".experts")]
+    run(model, task, batch)
+    for hook in hooks:
+        hook.remove()
+    assert not hooks or (chosen[0] == 0).any(1).all() and (chosen[0] != 1).all(), "the first layer's routing is not skewed"
 
 
 def task_of(s):
@@ -179,7 +213,7 @@ def build(s, keys, weights=None):
     """A model from the keys of a config.json."""
     cls = getattr(transformers, s["cls"])
     config = cls.config_class.from_dict(copy.deepcopy({k: v for k, v in keys.items() if k != "dtype"}))
-    model = cls._from_config(config, attn_implementation="eager", dtype=torch.get_default_dtype())
+    model = cls._from_config(config, attn_implementation="eager", experts_implementation="eager", dtype=torch.get_default_dtype())
     if weights:
         model.load_state_dict(weights)
     return model.eval()
@@ -224,6 +258,16 @@ def reference(make, task, batch):
     return model, dict(logits=logits, per_example_loss=losses), grads, facts
 
 
+def balancing_gradients(model, batch, tokens):
+    """Those of transformers' load-balancing loss, as a mean over single layers, for a loss that is summed over tokens."""
+    mask, c = batch["attention_mask"], model.config
+    layers = model(input_ids=batch["input_ids"], attention_mask=mask, output_router_logits=True).router_logits
+    loss_of = transformers.models.mixtral.modeling_mixtral.load_balancing_loss_func
+    loss = tokens * sum(loss_of((logits,), c.num_local_experts, c.num_experts_per_tok, mask) for logits in layers) / len(layers)
+    names, params = zip(*model.named_parameters())
+    return dict(zip(names, torch.autograd.grad(loss, params, materialize_grads=True)))
+
+
 def write_json(path, value):
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(json.dumps(value, indent=1) + "\n")
@@ -250,6 +294,7 @@ def write_case(path, tensors, grads, facts):
 def check_model(s, model, keys, weights, batch, logits):
     """Returns how much each key under "matters" changes the logits."""
     task = task_of(s)
+    check_routing(model, task, batch)
     for b, n in enumerate(s["lengths"]):
         row = {k: v[b:b + 1, :n] if v.ndim == 2 else v[b:b + 1] for k, v in batch.items()}
         assert distance(run(model, task, row)[0][0], logits[b, :n] if task == "causal_lm" else logits[b]) < 1e-9, f"padding changes row {b}"
@@ -294,6 +339,11 @@ def make(out, name, s):
         if task == "causal_lm":
             write_json(cases / "generate.json", [greedy(model, row[:n].tolist()) for row, n in zip(batch["input_ids"], (7, 3, 1))])
     write_case(cases / "base", tensors | {"input/" + k: v for k, v in batch.items()}, grads, about | facts | dict(matters=matters))
+
+    if name == "mixtral":
+        with Float64():
+            added = balancing_gradients(model, batch, facts["tokens"])
+        write_case(cases / "balanced", tensors, {k: g + added[k] for k, g in grads.items()}, about | facts | dict(batch="base.safetensors"))
 
     if name in BLOCKWISE:
         long = batch_of(s | dict(lengths=BLOCKWISE[name]))
