@@ -49,7 +49,8 @@ func TestTargetsMatchAsInPEFT(t *testing.T) {
 		var got []string
 		for _, path := range someModules {
 			isLinear := !strings.HasPrefix(path, "transformer.w")
-			if (isLinear && targets.changesLinear(path, nn.Linear{Role: map[string]nn.Role{"lm_head": nn.LMHead}[path]})) || targets.has(path) {
+			layer := nn.Linear{Role: map[string]nn.Role{"lm_head": nn.LMHead}[path]}
+			if (isLinear && targets.changesLinear(path, layer)) || targets.has(path) {
 				got = append(got, strings.TrimPrefix(path, "transformer."))
 			}
 		}

@@ -13,7 +13,12 @@ import (
 	"carillon/nn"
 )
 
-var onExperts = job.LoRA{R: 4, LoraAlpha: 8, TargetModules: []string{"q_proj"}, TargetParameters: []string{nn.ExpertsGateUp, nn.ExpertsDown}}
+var onExperts = job.LoRA{
+	R:                4,
+	LoraAlpha:        8,
+	TargetModules:    []string{"q_proj"},
+	TargetParameters: []string{nn.ExpertsGateUp, nn.ExpertsDown},
+}
 
 func TestOnlyATrainedRouterGetsTheBalancingLoss(t *testing.T) {
 	c := openFamily(t, backendtest.Go(t), "mixtral", "config.json")

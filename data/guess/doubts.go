@@ -95,7 +95,8 @@ func (t *table) unusedListDoubts() []string {
 	if len(lists) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("the nested lists in %q are not used; if they hold the examples, write a record for each item", lists.names())}
+	return []string{fmt.Sprintf("the nested lists in %q are not used; if they hold the examples, write a record for each item",
+		lists.names())}
 }
 
 // unusedColumnDoubts warns of unused columns that the model should perhaps read.

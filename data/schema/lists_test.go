@@ -283,7 +283,8 @@ func TestBadListsOfLabels(t *testing.T) {
 }
 
 func TestSplitWords(t *testing.T) {
-	if got, want := strings.Join((Input{Text: " Zoë's $5\u00a0café—北京…ok\n"}).PreTokens(), " "), "Zoë ' s $ 5 café — 北 京 … ok"; got != want {
+	if got, want := strings.Join((Input{Text: " Zoë's $5\u00a0café—北京…ok\n"}).PreTokens(), " "),
+		"Zoë ' s $ 5 café — 北 京 … ok"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 }

@@ -46,7 +46,8 @@ func normalizeGranite4(c *Config, check *nn.ConfigCheck) {
 	}
 
 	check.Refuse(hasMamba, "layer_types gives the model Mamba layers, which are not supported; expected attention in every layer")
-	check.Refuse(c.NumLocalExperts != 0, "num_local_experts is %d, but Granite 4's experts are not supported; expected 0", c.NumLocalExperts)
+	check.Refuse(c.NumLocalExperts != 0, "num_local_experts is %d, but Granite 4's experts are not supported; expected 0",
+		c.NumLocalExperts)
 	check.Refuse(c.PositionEmbeddingType != "rope", "position_embedding_type is %q; expected rope", c.PositionEmbeddingType)
 	check.Size("shared_intermediate_size", c.SharedIntermediateSize, 1, nn.MaxSize)
 

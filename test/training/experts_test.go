@@ -63,7 +63,8 @@ func TestExpertsWorkWithOtherFeatures(t *testing.T) {
 
 			merged := r.Export
 			if !r.ExportsFullModel() {
-				merged = must(carillon.Export(t.Context(), env, r.Dir, carillon.ExportOptions{Format: carillon.Merged, NoReference: true})).Dir
+				options := carillon.ExportOptions{Format: carillon.Merged, NoReference: true}
+				merged = must(carillon.Export(t.Context(), env, r.Dir, options)).Dir
 			}
 			m := must(predict.Open(t.Context(), env, merged))
 			defer m.Close()

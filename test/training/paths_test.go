@@ -41,8 +41,9 @@ import (
 const typed = "Zoë's $4,310.50 (a@b.de) 東京へ, да."
 
 const (
-	longLlama = `{"model_type": "llama", "architectures": ["LlamaForCausalLM"], "vocab_size": 260, "hidden_size": 32, "intermediate_size": 32,
-"num_hidden_layers": 1, "num_attention_heads": 2, "max_position_embeddings": 384, "initializer_range": 0.3, "eos_token_id": 259}`
+	longLlama = `{"model_type": "llama", "architectures": ["LlamaForCausalLM"], "vocab_size": 260, "hidden_size": 32,
+"intermediate_size": 32, "num_hidden_layers": 1, "num_attention_heads": 2, "max_position_embeddings": 384,
+"initializer_range": 0.3, "eos_token_id": 259}`
 	longBERT = `{"model_type": "bert", "architectures": ["BertForMaskedLM"], "vocab_size": 260, "hidden_size": 16, "num_hidden_layers": 1,
 "num_attention_heads": 2, "intermediate_size": 16, "max_position_embeddings": 128, "initializer_range": 0.3}`
 )
@@ -336,7 +337,8 @@ func near(a, b float64) bool { return math.Abs(a-b) < 1e-3 }
 
 // isSameEntity ignores spaces, because an evaluation's text has one after each word.
 func isSameEntity(a, b predict.Entity) bool {
-	return a.Type == b.Type && near(a.Probability, b.Probability) && strings.ReplaceAll(a.Text, " ", "") == strings.ReplaceAll(b.Text, " ", "")
+	return a.Type == b.Type && near(a.Probability, b.Probability) &&
+		strings.ReplaceAll(a.Text, " ", "") == strings.ReplaceAll(b.Text, " ", "")
 }
 
 func (u *use) checkChat(t *testing.T, address, name string) {
