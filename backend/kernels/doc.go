@@ -4,7 +4,8 @@
 // on the processor, the shapes and the number of threads. These kernels always use the same order, and so give
 // bit-identical results with AVX2, AVX-512 and NEON, on any number of threads.
 //
-// The package also has a kernel that dequantizes 4-bit weights. It gives the same bits as XLA's own loop, but is faster.
+// The package also has a kernel that dequantizes 4-bit weights. It gives the same bits as XLA's own loop, but is faster. For
+// mixtures of experts, a grouped matmul multiplies each range of rows by its own matrix.
 //
 // # Exact definitions
 //

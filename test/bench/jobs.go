@@ -56,6 +56,8 @@ func (j *jobs) stepRows() (rows []jobRow) {
 		{name: "modernbert", title: "mails, ModernBERT, LoRA", window: 1,
 			args: []string{mails[0], "--base", "answerdotai/ModernBERT-base"}},
 		{name: "chats", title: "chats, SmolLM2, LoRA", window: 1, args: []string{"recipes/data/chats.jsonl", "--base", smolLM}},
+		{name: "experts", title: "chats, Granite 1B with experts, LoRA", window: 1,
+			args: []string{"recipes/data/chats.jsonl", "--base", "ibm-granite/granite-3.1-1b-a400m-instruct"}},
 		{name: "pairs", title: "DPO, SmolLM2, LoRA (TRL)", window: 1, args: []string{"recipes/preferences.yaml"}, script: trlScript},
 		{name: "sums", title: "GRPO, SmolLM2, LoRA (TRL)", window: 1, args: []string{"recipes/sums.yaml"}, script: trlScript},
 		{name: "mails-full", title: "mails, MiniLM, `full`", window: 5, args: full(mails...)},
