@@ -67,6 +67,9 @@ func writeIA3(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum stri
 		c.TargetModules = slices.Concat(outputs, inputs)
 		c.FeedForward = inputs
 	}
+	if c.FeedForward == nil {
+		c.FeedForward = modules{} // For null, PEFT would look up its own defaults.
+	}
 
 	return a.writePEFT(dir, c, tensors)
 }

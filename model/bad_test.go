@@ -119,7 +119,7 @@ func TestBadDirectoriesAreRefusedByName(t *testing.T) {
 			"a head that differs", identity[string], add("lm_head.weight", 256, 32),
 			[]string{"lm_head.weight differs from transformer.wte.weight"},
 		},
-		{"unknown family", replace(`"gpt2"`, `"gpt9"`), identity[list], []string{"config.json", `"gpt9"`, "gpt2"}},
+		{"unknown family", replace(`"gpt2"`, `"gpt9"`), identity[list], []string{"config.json", `"gpt9"`, "the nearest choice"}},
 		{"unknown activation", replace("gelu_new", "swash"), identity[list], []string{"activation_function", `"swash"`}},
 		{
 			"a classifier without its head", replace("GPT2LMHeadModel", "GPT2ForSequenceClassification"), identity[list],

@@ -227,7 +227,7 @@ func TestKindOf(t *testing.T) {
 		"[]": "config.json: a JSON array, expected an object",
 		`{"model_type": "t5", "is_encoder_decoder": "yes"}`: "config.json: is_encoder_decoder is a JSON string, " +
 			"expected true or false",
-		`{"model_type": "bart", "is_encoder_decoder": true}`:        `config.json: model_type "bart" is unknown`,
+		`{"model_type": "bart", "is_encoder_decoder": true}`:        `config.json: this model (model_type "bart") is`,
 		`{"model_type": "t5", "architectures": ["T5EncoderModel"]}`: "T5EncoderModel has no decoder",
 	} {
 		if _, err := KindOf(withConfig(t, "testdata/gpt2", config)); err == nil || !strings.Contains(err.Error(), want) {

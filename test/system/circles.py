@@ -4,7 +4,7 @@ compute the loss on the same examples, and the losses must be equal to 1e-4.
 
 usage: circles.py CARILLON MODELS [--short], the program and a folder of models. Needs torch, transformers, peft and adapters.
 With --short, Carillon trains one result of each of six methods, and the libraries only load them."""
-import json, os, shutil, subprocess, sys, tempfile
+import json, os, re, shutil, subprocess, sys, tempfile
 
 import peft, torch, transformers
 from transformers.convert_slow_tokenizer import bytes_to_unicode
@@ -129,9 +129,10 @@ class Circle:
             q, a = self.tokens(question), [*self.tokens(answer), self.tokens.eos]
             if self.task == "multi_label":
                 yield {"input_ids": [*q, *a[:-1]], "labels": [float(i + 3 >> k & 1) for k in range(3)]}
-            elif self.task == "token_cls":  # a word's first token is the space before it
-                words = [(self.tokens(" "[:k] + word), len(word) % 3) for k, word in enumerate((question + answer).split())]
-                yield {"input_ids": [*q, *a[:-1]], "labels": [x for ids, label in words for x in [label] + [-100] * (len(ids) - 1)]}
+            elif self.task == "token_cls":  # a word's first token is the space before it, and punctuation is a pre-token
+                words = [(self.tokens(" "[:k] + re.sub(r"(?=[.?])", " ", word)), len(word) % 3) for k, word in enumerate((question + answer).split())]
+                yield {"input_ids": [x for ids, _ in words for x in ids],
+                       "labels": [x for ids, label in words for x in [label] + [-100] * (len(ids) - 1)]}
             elif self.labels:
                 yield {"input_ids": [*q, *a[:-1]], "labels": i % 3}
             elif self.name == "t5":
