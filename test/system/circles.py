@@ -246,7 +246,8 @@ def main():
         with tempfile.TemporaryDirectory() as folder:
             circle = Circle(folder, name, method)
             start = circle.loss(circle.model())
-            here = circle.both(circle.train_here(keys))
+            steps = 24 if circle.task == "token_cls" else 4  # A tagger also learns the tags of pre-tokens, which are not scored.
+            here = circle.both(circle.train_here(keys, steps))
             there, trained = circle.train_there(config)
             there = [trained, *circle.both(there)]
         ok = all(max(x) - min(x) <= TOLERANCE and min(x) < start - 1e-3 for x in (here, there))
