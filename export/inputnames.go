@@ -11,8 +11,8 @@ import (
 	"carillon/model"
 )
 
-// writeInputNames sets model_input_names in a decoder's tokenizer_config.json, to exclude token_type_ids. transformers'
-// generic tokenizer class returns those IDs by default, and GPT-2 would then add their embeddings, unlike in training.
+// writeInputNames sets model_input_names for a tokenizer of transformers' generic class, which returns token_type_ids in version 4,
+// but not in 5. BERT needs them for a pair of texts, and GPT-2 would add their embeddings, unlike in training.
 func writeInputNames(dir, baseDir string) error {
 	const key = "model_input_names"
 	path := filepath.Join(dir, "tokenizer_config.json")
@@ -32,15 +32,18 @@ func writeInputNames(dir, baseDir string) error {
 		return nil
 	}
 
-	traits, err := model.ReadTraits(baseDir)
-	if err != nil {
+	modelType, arch, err := model.ReadArchitecture(baseDir)
+	switch {
+	case err != nil:
 		return err
-	}
-	if !traits.Causal {
+	case modelType == "bert":
+		config[key] = json.RawMessage(`["input_ids", "token_type_ids", "attention_mask"]`)
+	case arch.Describe().Causal:
+		config[key] = json.RawMessage(`["input_ids", "attention_mask"]`)
+	default:
 		return nil
 	}
 
-	config[key] = json.RawMessage(`["input_ids", "attention_mask"]`)
 	if text, err = encode(config); err != nil {
 		return err
 	}

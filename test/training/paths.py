@@ -39,7 +39,7 @@ def in_python(use):
     match use["Task"]:
         case "seq_cls" | "multi_label" | "regression" | "reward":
             model = transformers.AutoModelForSequenceClassification.from_pretrained(folder)
-            inputs = tokenizer(text, use["Text2"] or None, return_tensors="pt", return_token_type_ids=True)
+            inputs = tokenizer(text, use["Text2"] or None, return_tensors="pt")
             if use["UsesChatTemplate"]:
                 answer = {"role": "assistant", "content": use["Text2"]}
                 inputs = tokenizer.apply_chat_template(messages(use) + [answer], return_tensors="pt", return_dict=True)
