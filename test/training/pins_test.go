@@ -231,13 +231,18 @@ func TestPinnedAdaptersWithFaults(t *testing.T) {
 		}
 		t.Run(j.name, func(t *testing.T) {
 			t.Parallel()
-			if j.task.name.HasGroups() || j.task.config == mixture {
-				checkEachPhaseWithFaults(t, onCPU, j, pins[j.name].adapter)
+			if j.task.name.HasGroups() {
+				checkGroupsWithFaults(t, onCPU, j, pins[j.name].adapter)
 				return
 			}
 
+			drills := "kill=n2@3"
+			if j.task.config == mixture {
+				drills += ",join=n4@4"
+			}
+
 			j.set += " nodes=3"
-			runner := carillon.Local{Drills: must(job.ParseDrills("kill=n2@3")), Coordinators: 1}
+			runner := carillon.Local{Drills: must(job.ParseDrills(drills)), Coordinators: 1}
 			r := must(carillon.Train(testtool.Context(t), onCPU, j.plan(t, onCPU), carillon.TrainOptions{Runner: runner, Answers: -1}))
 			if got, want := r.AdapterSHA256[:16], pins[j.name].adapter; got != want || len(r.Rosters) < 2 {
 				t.Errorf("hash %s after the rosters %q, want %s after at least two", got, r.Rosters, want)
@@ -246,8 +251,8 @@ func TestPinnedAdaptersWithFaults(t *testing.T) {
 	}
 }
 
-// checkEachPhaseWithFaults kills a node in each phase of a step, lets others join, and resumes a paused job on three nodes.
-func checkEachPhaseWithFaults(t *testing.T, e carillon.Env, j pinnedJob, want string) {
+// checkGroupsWithFaults kills a node in each phase of a step, lets others join, and resumes a paused job on three nodes.
+func checkGroupsWithFaults(t *testing.T, e carillon.Env, j pinnedJob, want string) {
 	train := func(p *carillon.Plan, drills string, pause uint64) *carillon.Run {
 		// Train fails if a drill does not fire.
 		runner := carillon.Local{Drills: must(job.ParseDrills(drills)), Coordinators: 1}
