@@ -86,6 +86,10 @@ const (
 	stepsPerEpoch   = 125
 	largeBatchSteps = 1000
 
+	// For the same reason, LoRA on text or chats exceeds textLoRABatch only if an epoch still has textLoRASteps steps.
+	textLoRABatch = 16
+	textLoRASteps = 160
+
 	// A task with a classification or regression head gets a batch size of at least headBatch, provided that there
 	// are headBatchExamples examples or more. An example with only one label gives a noisy gradient, and in a batch
 	// of 8 a single hard example can destroy a classifier.
@@ -136,8 +140,11 @@ func (r *resolver) batchSizeForData() int {
 	}
 
 	limit := maxBatch
-	if r.spec.Method == "full" {
+	switch {
+	case r.spec.Method == "full":
 		limit = min(max(maxBatch, examples/largeBatchSteps), maxFullBatch, maxFullLanes*r.examplesThatFit())
+	case isTextLoRA(r.spec):
+		limit = min(max(textLoRABatch, examples/textLoRASteps), maxBatch)
 	}
 
 	batch = min(batch, limit)
@@ -147,6 +154,9 @@ func (r *resolver) batchSizeForData() int {
 	}
 	return usualLanes * max(1, batch/usualLanes)
 }
+
+// isTextLoRA reports whether a job trains LoRA to continue text or chats. Its batch size and learning rate have their own rules.
+func isTextLoRA(s job.Spec) bool { return s.Method == "lora" && s.TaskType == tasks.CausalLM }
 
 // targetBatchSize returns the batch size that the defaults of lanes and micro_batch_size aim for.
 func (r *resolver) targetBatchSize() int {

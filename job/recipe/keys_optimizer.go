@@ -171,7 +171,7 @@ func batchRateFactor(s job.Spec) float64 {
 
 	// This is the batch size up to which the rates in job.Methods apply unchanged.
 	reference := maxBatch
-	if s.Method == "lora" && s.TaskType == tasks.CausalLM {
+	if isTextLoRA(s) {
 		reference = usualLanes
 	}
 	return min(max(1, math.Sqrt(float64(max(1, s.Lanes*s.MicroBatchSize))/float64(reference))), 2)

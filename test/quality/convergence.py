@@ -84,6 +84,7 @@ JOBS = {
     "chats": Job(chats, 200, CHAT_MODEL),
     "persona": Job(persona, 60, CHAT_MODEL),
     "lora": Job(sentences, 4000, dict(SMALL_DECODER, method="lora")),
+    "lora-32": Job(sentences, 4000, dict(SMALL_DECODER, method="lora", batch_size=32)),
     "full": Job(phrases, 64000, dict(TINY_DECODER, method="full")),
     "full-128": Job(phrases, 64000, dict(TINY_DECODER, method="full", batch_size=128)),
     "gpu-classifier": Job(phrasebank, 300, dict(base_model=tasks.MINILM, method="lora"), "fakegpu"),
@@ -103,7 +104,7 @@ COMPARISONS = {
     "epochs-chats": Comparison("chats", dict(num_epochs=5)),
     "epochs-persona": Comparison("persona", dict(num_epochs=3, learning_rate=1e-3)),
     "batch-lora": Comparison("lora", dict(batch_size=8, lanes=1)),  # More lanes would only be slower.
-    "rate-lora": Comparison("lora", dict(learning_rate=7.5e-4)),
+    "rate-lora": Comparison("lora-32", dict(learning_rate=7.5e-4)),
     "batch-full": Comparison("full", dict(batch_size=32)),
     "compression": Comparison("full-128", dict(compression="q32"), share_of_gain=0.01),
     "bf16-classifier": Comparison("gpu-classifier", dict(bf16=False)),
