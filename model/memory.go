@@ -139,7 +139,7 @@ func (p builtProgram) workspace(backendKind string) int64 {
 	switch backendKind {
 	case backend.CUDA, backend.TPU:
 		l := cost.NewLiveness(nodes, p.outputs, cost.AsOnGPU)
-		return l.Peak() + l.Padded() + l.FlashWorkspace() + outputs
+		return l.Peak() + l.Padded() + l.Dequantized() + l.FlashWorkspace() + outputs
 	case backend.FakeGPU:
 		l := cost.NewLiveness(nodes, p.outputs, cost.AsOnCPU)
 		return l.Peak() + l.Widened() + outputs

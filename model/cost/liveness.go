@@ -208,6 +208,21 @@ func (l *Liveness) Padded() (bytes int64) {
 	return bytes
 }
 
+// Dequantized returns the extra memory for the weights [experts, out, in] of a mixture of experts on a GPU, if they are dequantized
+// or converted before their tiles are gathered. XLA may do that for one projection while it still holds the tiles of another.
+func (l *Liveness) Dequantized() (bytes int64) {
+	for _, n := range l.nodes {
+		if n.Type() != NodeTypeGather {
+			continue
+		}
+
+		if weights := n.Inputs()[0]; weights.Rank() == 3 && l.kept[l.index[source(weights)]] {
+			bytes = max(bytes, resultBytes(weights))
+		}
+	}
+	return bytes
+}
+
 // FlashWorkspace returns the scratch memory that cuDNN needs for the gradient of flash attention: the scores
 // [B, H, T, T] in bfloat16. cuDNN before 9.25 allocates it on Hopper GPUs in deterministic mode (NVIDIA/cudnn-frontend#398).
 func (l *Liveness) FlashWorkspace() (bytes int64) {
