@@ -132,6 +132,10 @@ func (p *Plan) noteBase() {
 	if p.Base.HeadNote != "" && !usesAdapterHead {
 		p.notes = append(p.notes, p.Base.HeadNote)
 	}
+	if isConverted := hub.SourceOf(p.Spec.BaseModel) != p.Spec.BaseModel; isConverted && !p.Spec.ExportsFullModel() {
+		p.notes = append(p.notes, "transformers cannot open some old pytorch_model.bin files and their config.json; "+
+			"if so, export a merged model, or load the adapter onto the converted copy in "+p.Spec.BaseModel)
+	}
 	if sentence.HasHead(p.Spec.BaseModel) && !p.runsModules() {
 		p.warn("the job uses only the base model's transformer: the Dense layers in its " + hub.ModulesFile + " are not run or exported")
 	}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/gofrs/flock"
+	"golang.org/x/sys/unix"
 
 	"carillon/internal/bounded"
 	"carillon/internal/diskcache"
@@ -113,7 +114,13 @@ func convertedPath(source string, files []string) (string, error) {
 		if !info.Mode().IsRegular() {
 			return "", fmt.Errorf("%s has the mode %v; expected a regular file", filepath.Join(source, file), info.Mode())
 		}
-		fmt.Fprintln(h, source, file, info.Size(), info.ModTime().UnixNano())
+
+		// Archives and cp -p set the modification time, but nothing can set the time of the last status change.
+		var status unix.Stat_t
+		if err := unix.Stat(filepath.Join(source, file), &status); err != nil {
+			return "", err
+		}
+		fmt.Fprintln(h, source, file, info.Size(), status.Ctim)
 	}
 
 	root, err := diskcache.Root()

@@ -1,14 +1,17 @@
 package hub_test
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"carillon/internal/hub"
 	"carillon/internal/hub/hubtest"
 	"carillon/internal/safetensors"
+	"carillon/internal/testtool"
 )
 
 func TestPyTorchsWeightsAreConvertedOnce(t *testing.T) {
@@ -36,12 +39,35 @@ func TestPyTorchsWeightsAreConvertedOnce(t *testing.T) {
 			t.Errorf("%s was converted again", name)
 		}
 	}
+}
 
-	const changed = `{"type_vocab_size": 2}`
-	if err := os.WriteFile(filepath.Join(sharded, "config.json"), []byte(changed), 0o644); err != nil {
+func TestAChangedFileIsConvertedAgain(t *testing.T) {
+	weights, err := os.ReadFile("../torchfile/testdata/legacy.bin")
+	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := os.ReadFile(filepath.Join(locate(t, sharded), "config.json")); string(got) != `{"model_type": "bert",`+changed[1:] {
-		t.Errorf("after a change, the copy has %q (%v)", got, err)
+
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	dir := dirWith(t, map[string][]byte{"config.json": nil, "pytorch_model.bin": weights})
+
+	// Each version of the file has the same size and modification time, as files from an archive may.
+	convert := func(config string) string {
+		file := filepath.Join(dir, "config.json")
+		if err := errors.Join(os.WriteFile(file, []byte(config), 0o644), os.Chtimes(file, time.Time{}, time.Unix(1, 0))); err != nil {
+			t.Fatal(err)
+		}
+
+		converted, err := os.ReadFile(filepath.Join(locate(t, dir), "config.json"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(converted)
 	}
+
+	convert(`{"type_vocab_size": 1}`)
+
+	// The file system's clock has coarse ticks, so it may need a second change.
+	testtool.Until(t, "the new config.json, with a model_type", func() bool {
+		return convert(`{"type_vocab_size": 2}`) == `{"model_type": "bert","type_vocab_size": 2}`
+	})
 }

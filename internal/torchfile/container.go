@@ -92,7 +92,7 @@ const legacyMagic bigInt = "\x6c\xfc\x9c\x46\xf9\x20\x6a\xa8\x50\x19"
 func parseLegacy(file []byte) (stateDict, error) {
 	magic, rest, err := unpickle(file)
 	if err != nil || magic != legacyMagic {
-		return nil, errors.New("the file is not from torch.save")
+		return nil, errors.New("the file is not from torch.save, or has a pickle protocol below 2")
 	}
 
 	var version, machine, value, keys any
