@@ -55,7 +55,7 @@ func OpenAll(ctx context.Context, env Env, o OpenOptions, names ...NamedModel) (
 func (m *Model) Close() error { return m.opened.Close() }
 
 // Base returns the base model that m was trained from, for comparison. The base model formats its inputs like m,
-// and is closed with m. Base fails if m's task needs a head that the training has added, as a classifier does.
+// and is closed with m. Base fails if m's task needs a head that the training has added, as most classifiers do.
 func (m *Model) Base(ctx context.Context) (*Model, error) {
 	base, err := m.opened.Base(ctx)
 	if err != nil {

@@ -3,6 +3,7 @@ package predict
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -21,12 +22,10 @@ func (m *Model) Base(ctx context.Context) (*Model, error) {
 	}
 
 	switch {
-	case m.Task.HasHead() && !baseStartsTrained(ctx, m):
-		return nil, job.BadInput(fmt.Errorf(
-			"%s is for task_type %s, and its base model has no head for that; the scores include a trivial baseline to compare with",
-			m.Name, m.Task))
 	case m.BaseName == "":
 		return nil, job.BadInput(fmt.Errorf("%s does not say which model it was trained from", m.Name))
+	case m.Task.HasHead() && !baseStartsTrained(ctx, m):
+		return m.fineTunedBase(ctx)
 	}
 
 	b, err := m.loader.openBase(ctx, m.BaseName, m.BaseBits)
@@ -44,6 +43,29 @@ func (m *Model) Base(ctx context.Context) (*Model, error) {
 	base.Input = m.Input.Or(m.Network.PortableInput())
 	base.Network.Input = base.Input
 	base.Training = m.Training
+	return base, nil
+}
+
+// fineTunedBase returns m's base model if that already predicts m's classes, as FinBERT does.
+func (m *Model) fineTunedBase(ctx context.Context) (*Model, error) {
+	fromBase := *m
+	fromBase.InitFrom = ""
+
+	base, err := Untuned(ctx, &fromBase)
+	if _, isOtherTask := errors.AsType[OtherTaskError](err); isOtherTask {
+		return nil, job.BadInput(fmt.Errorf("%s cannot be compared with its base model: %w; its scores include a trivial baseline",
+			m.Name, err))
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	input := m.Input
+	input.Embeddings = base.Input.Embeddings // This belongs to the head.
+
+	base.Name = infer.BaseName
+	base.Input = input
+	base.Network.Input = input
 	return base, nil
 }
 
