@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -39,8 +40,9 @@ type notMeasured string
 func (why notMeasured) Error() string { return "not measured: " + string(why) }
 
 const (
-	miniLM = "sentence-transformers/all-MiniLM-L6-v2"
-	smolLM = "HuggingFaceTB/SmolLM2-135M-Instruct"
+	miniLM  = "sentence-transformers/all-MiniLM-L6-v2"
+	smolLM  = "HuggingFaceTB/SmolLM2-135M-Instruct"
+	granite = "ibm-granite/granite-3.1-1b-a400m-instruct"
 )
 
 // mails holds the arguments of the README's first "carillon train" command.
@@ -57,7 +59,7 @@ func (j *jobs) stepRows() (rows []jobRow) {
 			args: []string{mails[0], "--base", "answerdotai/ModernBERT-base"}},
 		{name: "chats", title: "chats, SmolLM2, LoRA", window: 1, args: []string{"recipes/data/chats.jsonl", "--base", smolLM}},
 		{name: "experts", title: "chats, Granite 1B with experts, LoRA", window: 1,
-			args: []string{"recipes/data/chats.jsonl", "--base", "ibm-granite/granite-3.1-1b-a400m-instruct"}},
+			args: []string{"recipes/data/chats.jsonl", "--base", granite}},
 		{name: "pairs", title: "DPO, SmolLM2, LoRA (TRL)", window: 1, args: []string{"recipes/preferences.yaml"}, script: trlScript},
 		{name: "sums", title: "GRPO, SmolLM2, LoRA (TRL)", window: 1, args: []string{"recipes/sums.yaml"}, script: trlScript},
 		{name: "mails-full", title: "mails, MiniLM, `full`", window: 5, args: full(mails...)},
@@ -81,6 +83,16 @@ func (j *jobs) commandRows() []jobRow {
 	return []jobRow{
 		{name: "command", title: commandTitle, measure: j.command},
 		{name: "chat", title: chatTitle, measure: j.chat},
+	}
+}
+
+func (j *jobs) fourBitRows() []jobRow {
+	on := func(base string) func(context.Context) ([][]string, error) {
+		return func(ctx context.Context) ([][]string, error) { return j.fourBits(ctx, base) }
+	}
+	return []jobRow{
+		{name: "4bit-dense", title: path.Base(smolLM), measure: on(smolLM)},
+		{name: "4bit-experts", title: path.Base(granite), measure: on(granite)},
 	}
 }
 
@@ -111,14 +123,18 @@ func (j *jobs) section(ctx context.Context, r *report) error {
 	}
 
 	r.describeCommands()
-	return j.table(ctx, r, j.commandRows(), "command", "carillon", "Python", "ratio")
+	if err := j.table(ctx, r, j.commandRows(), "command", "carillon", "Python", "ratio"); err != nil {
+		return err
+	}
+
+	return j.table(ctx, r, j.fourBitRows(), "a token of `chat`", "4 bits, ms", "float32, ms", "ratio")
 }
 
 // check verifies that at least one row is selected, and that Python has the required libraries. It returns the
 // versions of those libraries.
 func (j *jobs) check(ctx context.Context) (versions string, err error) {
 	var names []string
-	for _, row := range append(j.stepRows(), j.commandRows()...) {
+	for _, row := range slices.Concat(j.stepRows(), j.commandRows(), j.fourBitRows()) {
 		names = append(names, row.name)
 	}
 	if !slices.ContainsFunc(names, j.only.MatchString) {
@@ -211,7 +227,7 @@ func inTurns(n int, ours, theirs func(i int) (usage, error)) (all pairs, err err
 			}
 		}
 
-		fmt.Fprintf(os.Stderr, "bench: pair %d: %.3f s, Python %.3f s\n", i+1, got[0].wall, got[1].wall)
+		fmt.Fprintf(os.Stderr, "bench: pair %d: %.3f s, baseline %.3f s\n", i+1, got[0].wall, got[1].wall)
 		all = append(all, pair{ours: got[0], theirs: got[1]})
 	}
 	return all, nil
