@@ -107,20 +107,18 @@ func withModelType(config []byte) []byte {
 func convertedPath(source string, files []string) (string, error) {
 	h := sha256.New()
 	for _, file := range files {
-		info, err := os.Stat(filepath.Join(source, file))
-		if err != nil {
-			return "", err
+		name := filepath.Join(source, file)
+
+		var status unix.Stat_t
+		if err := unix.Stat(name, &status); err != nil {
+			return "", &os.PathError{Op: "stat", Path: name, Err: err}
 		}
-		if !info.Mode().IsRegular() {
-			return "", fmt.Errorf("%s has the mode %v; expected a regular file", filepath.Join(source, file), info.Mode())
+		if status.Mode&unix.S_IFMT != unix.S_IFREG {
+			return "", fmt.Errorf("%s is not a regular file", name)
 		}
 
 		// Archives and cp -p set the modification time, but nothing can set the time of the last status change.
-		var status unix.Stat_t
-		if err := unix.Stat(filepath.Join(source, file), &status); err != nil {
-			return "", err
-		}
-		fmt.Fprintln(h, source, file, info.Size(), status.Ctim)
+		fmt.Fprintln(h, name, status.Size, status.Ctim)
 	}
 
 	root, err := diskcache.Root()
