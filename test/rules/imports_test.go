@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"os"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -111,7 +112,9 @@ func TestLibrariesKnowNoTerminalAndNoFlags(t *testing.T) {
 
 // listImports runs go list once for all tests.
 var listImports = sync.OnceValues(func() ([]byte, error) {
-	return exec.Command("go", "list", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "./...").CombinedOutput()
+	cmd := exec.Command("go", "list", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "./...")
+	cmd.Stderr = os.Stderr // It may report downloads, which are not packages.
+	return cmd.Output()
 })
 
 // importsOf lists each package of this module, relative to its root, with what
@@ -121,7 +124,7 @@ func importsOf(t *testing.T) map[string][]string {
 	goFiles() // go test does not know what go list reads
 	out, err := listImports()
 	if err != nil {
-		t.Fatalf("go list: %v\n%s", err, out)
+		t.Fatalf("go list: %v", err)
 	}
 	imports := map[string][]string{}
 	for line := range strings.Lines(string(out)) {
