@@ -142,7 +142,7 @@ type Tokenization struct {
 type Objective struct {
 	// TaskType is the task: causal_lm (text generation), masked_lm (masked language modeling, for encoders such as BERT),
 	// seq_cls (text classification), multi_label (multi-label classification), token_cls (token classification, as for named
-	// entities), regression, [embedding, similarity](../guides/embeddings.md), [reranker](../guides/rerankers.md), [dpo,
+	// entities), regression, [embedding, similarity](../guides/embeddings.md), [reranker](../guides/embeddings.md#rerankers), [dpo,
 	// simpo, orpo, reward](../guides/preferences.md), [grpo](../guides/reinforcement.md), or seq2seq_lm (text to text with
 	// an encoder-decoder such as T5).
 	TaskType tasks.Task `json:"task_type,omitempty"`

@@ -1,5 +1,5 @@
 # Tunes a cross-encoder to put the right help article first. The data is made up.
-# Guide: docs/guides/rerankers.md
+# Guide: docs/guides/embeddings.md#rerankers
 base_model: cross-encoder/ms-marco-MiniLM-L6-v2
 datasets:
   - path: recipes/data/helpdesk.jsonl # query, positive, negatives

@@ -94,7 +94,7 @@ func classKeys() []key {
 		},
 		{
 			name:   "threshold",
-			doc:    "[chosen](../guides/thresholds.md) on the validation set",
+			doc:    "[chosen](../guides/classification.md#thresholds) on the validation set",
 			bounds: belowOne,
 			check: func(r *resolver) string {
 				s := r.spec

@@ -21,7 +21,7 @@ import (
 	"carillon/internal/testtool"
 )
 
-var realModels = flag.Bool("real", false, "run newcomer.txt and pages.txt with the real models and all steps")
+var realModels = flag.Bool("real", false, "run the commands of the docs with the real models and all steps")
 
 // root is the repository.
 var root, _ = filepath.Abs("../../..")
@@ -127,22 +127,52 @@ func follow(ts *testscript.TestScript, _ bool, args []string) {
 	typeLine(ts, false, line)
 }
 
-// page FILE [HEADING] runs the commands of carillon that a page, or one of its sections, shows as code.
+// commandOrOutput matches a command that a page shows as code, or the output of the preceding command.
+var commandOrOutput = regexp.MustCompile("(?m)^    (carillon .*)|^<!-- output -->\n```text\n((?s).*?)^```$")
+
+// page FILE [HEADING] runs the commands of carillon that a page, or one of its sections, shows as code. With the real models,
+// it also checks the outputs that the page shows, or with -update rewrites them.
 func page(ts *testscript.TestScript, _ bool, args []string) {
-	text := ts.ReadFile(filepath.Join(root, args[0]))
+	file := filepath.Join(root, args[0])
+	whole := ts.ReadFile(file)
+
+	text := whole
 	if len(args) > 1 {
 		_, text, _ = strings.Cut(text, "\n## "+args[1])
 		text, _, _ = strings.Cut(text, "\n## ")
 	}
-
-	lines := regexp.MustCompile(`(?m)^    carillon .*`).FindAllString(text, -1)
-	if len(lines) == 0 {
+	if !commandOrOutput.MatchString(text) {
 		ts.Fatalf("%s shows no command", args)
 	}
 
-	for _, line := range lines {
-		typeLine(ts, false, strings.TrimSpace(line))
+	current := commandOrOutput.ReplaceAllStringFunc(text, func(match string) string {
+		parts := commandOrOutput.FindStringSubmatch(match)
+		if command := parts[1]; command != "" {
+			typeLine(ts, false, command)
+			return match
+		}
+
+		printed := strings.ReplaceAll(ts.ReadFile("stdout"), ts.MkAbs(".")+"/", "")
+		if !*realModels || withoutCosts(printed) == withoutCosts(parts[2]) {
+			return match
+		}
+		if !*update {
+			ts.Fatalf("%s does not show this output; run make e2e SUITE=docs UPDATE=1", args[0])
+		}
+		return "<!-- output -->\n```text\n" + printed + "```"
+	})
+
+	if current != text {
+		ts.Check(os.WriteFile(file, []byte(strings.Replace(whole, text, current, 1)), 0o644))
 	}
+}
+
+// cost matches a time or an amount of memory, such as "1m3.5s" or "1.2 GB".
+var cost = regexp.MustCompile(`\b(\d+m)?[\d.]+ ?(s|ms|MB|GB)\b`)
+
+// withoutCosts returns the part of an output that is the same on every machine.
+func withoutCosts(output string) string {
+	return strings.Join(strings.Fields(cost.ReplaceAllString(output, "")), " ")
 }
 
 // python FILE N [CODE] runs the Nth block of Python of a page as a module, and then CODE.
