@@ -103,6 +103,7 @@ var Methods = []Method{
 		Aliases:       []string{"PROMPT_TUNING", "prompt_tuning"},
 		Examples:      200,
 		LearningRate:  1e-2,
+		RateByOutput:  map[tasks.Output]float64{tasks.TargetTokens: 1}, // T5's embeddings have a standard deviation above 10
 		LearnsSlowly:  true,
 		InitFrom:      true,
 		ChangesOutput: true,
@@ -115,6 +116,7 @@ var Methods = []Method{
 		Aliases:       []string{"PREFIX_TUNING", "prefix_tuning"},
 		Examples:      200,
 		LearningRate:  1e-2,
+		RateByOutput:  map[tasks.Output]float64{tasks.TargetTokens: 0.1},
 		LearnsSlowly:  true,
 		InitFrom:      true,
 		ChangesOutput: true,

@@ -206,7 +206,7 @@ func describeRates() string {
 
 // formatRate writes 0.0003 as 3e-4.
 func formatRate(rate float64) string {
-	return strings.Replace(strconv.FormatFloat(rate, 'e', -1, 64), "e-0", "e-", 1)
+	return strings.NewReplacer("e-0", "e-", "e+00", "").Replace(strconv.FormatFloat(rate, 'e', -1, 64))
 }
 
 // schema is a JSON Schema, draft 7.
