@@ -80,9 +80,9 @@ func scoreBaselines(r *Result, s *metrics.Scores) {
 	}
 	if s.Answers > 0 {
 		s.CopyInput = scoresOf(copyInput).Values
-	}
-	if slices.ContainsFunc(r.measured(), hasSecondSentence) {
-		s.FirstSentence = scoresOf(firstSentence).Values
+		if slices.ContainsFunc(r.measured(), hasSecondSentence) {
+			s.FirstSentence = scoresOf(firstSentence).Values
+		}
 	}
 }
 
