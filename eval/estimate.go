@@ -24,7 +24,7 @@ func (r *Result) Estimate(m metrics.Metric) (e metrics.Estimate, ok bool) {
 		return m.Around(value, 0, examples), true
 	}
 
-	margin := metrics.JackknifeMargin(withoutEachBlock(r, m, blocksOf(r)))
+	margin := metrics.JackknifeMargin(withoutEachBlock(r, m, blocksOf(sampleOf(r, m))))
 	if margin < roundingTolerance {
 		// The jackknife has found no variance, for example because every prediction is right. For a proportion,
 		// Around then falls back on Wilson's interval. Records in one cluster are correlated, so the sample size
@@ -37,17 +37,22 @@ func (r *Result) Estimate(m metrics.Metric) (e metrics.Estimate, ok bool) {
 // roundingTolerance is the size below which a margin is a rounding error.
 const roundingTolerance = 1e-12
 
-// sampleSize returns the number of examples that a metric is measured on, and the number of independent clusters
-// among them. A cluster is a set of correlated records, such as those with the same split_by value. For a metric
-// of generated text, each prompt counts as one example.
-func sampleSize(r *Result, m metrics.Metric) (examples, independent int) {
-	sample := r.measured()
-	if m.OfAnswers {
-		sample = nil
-		for _, askers := range r.Answered() {
-			sample = append(sample, askers[0])
-		}
+// sampleOf returns the outcomes that a metric is measured on. For a metric of generated text, that is one for each answered prompt.
+func sampleOf(r *Result, m metrics.Metric) (sample []*Outcome) {
+	if !m.OfAnswers {
+		return r.measured()
 	}
+
+	for _, askers := range r.Answered() {
+		sample = append(sample, askers[0])
+	}
+	return sample
+}
+
+// sampleSize returns the number of examples that a metric is measured on, and the number of independent clusters
+// among them. A cluster is a set of correlated records, such as those with the same split_by value.
+func sampleSize(r *Result, m metrics.Metric) (examples, independent int) {
+	sample := sampleOf(r, m)
 
 	clusters := map[string]bool{}
 	for _, o := range sample {
@@ -67,7 +72,7 @@ func (r *Result) Margin(other *Result, m metrics.Metric) float64 {
 		return float64(lead)/float64(len(r.measured())) + roundingTolerance
 	}
 
-	b := blocksOf(r, other)
+	b := blocksOf(slices.Concat(r.measured(), other.measured()))
 	differences := withoutEachBlock(r, m, b)
 	for i, x := range withoutEachBlock(other, m, b) {
 		differences[i] -= x
@@ -115,13 +120,11 @@ const maxBlocks = 40
 // blocks assigns each cluster of records to a block of the jackknife.
 type blocks map[string]int
 
-func blocksOf(results ...*Result) blocks {
+func blocksOf(outcomes []*Outcome) blocks {
 	b := blocks{}
-	for _, r := range results {
-		for _, o := range r.measured() {
-			if _, known := b[o.cluster()]; !known {
-				b[o.cluster()] = len(b) % maxBlocks
-			}
+	for _, o := range outcomes {
+		if _, known := b[o.cluster()]; !known {
+			b[o.cluster()] = len(b) % maxBlocks
 		}
 	}
 	return b

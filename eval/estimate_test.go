@@ -79,6 +79,25 @@ func TestAPerfectScoreHasAnInterval(t *testing.T) {
 	}
 }
 
+func TestUnansweredPromptsDoNotNarrowTheIntervalOfAnswers(t *testing.T) {
+	r := &Result{Task: tasks.CausalLM}
+	for i := range 40 {
+		r.Outcomes = append(r.Outcomes, Outcome{
+			Example:    schema.Example{Prompt: fmt.Sprint("question ", i), Completion: "a b c d"},
+			Prediction: predict.Prediction{Answer: "a b c d"[:3+2*(i%2)]},
+			Answered:   i < 4,
+			Tokens:     1,
+		})
+	}
+
+	rouge := metrics.Named(metrics.RougeL)
+	got, _ := r.Estimate(rouge)
+	want, _ := (&Result{Task: r.Task, Outcomes: r.Outcomes[:4]}).Estimate(rouge)
+	if got != want || got.Low >= got.High {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
 // For a mean, and with a block for each record, the jackknife is the paired t-test.
 func TestMarginOfLossesIsThePairedTTest(t *testing.T) {
 	random := rand.New(rand.NewPCG(3, 4))

@@ -132,7 +132,7 @@ func standingOf(r *Result, t trivial, theirs metrics.Values) metrics.Standing {
 			continue
 		}
 
-		if len(blocksOf(r)) > 1 && gain > r.Margin(t.result, m) {
+		if len(blocksOf(r.measured())) > 1 && gain > r.Margin(t.result, m) {
 			return metrics.Better
 		}
 		standing = metrics.Unclear

@@ -31,7 +31,7 @@ const (
 func fitThreshold(r *Result) {
 	measured := r.measured()
 	sample := spread(measured, thresholdExamples)
-	blocks := blocksOf(r)
+	blocks := blocksOf(r.measured())
 	foldOf := func(o *Outcome) int { return blocks[o.cluster()] % thresholdFolds }
 
 	bestWithout := func(fold int) float64 {

@@ -217,7 +217,7 @@ func TestPairsAreScoredInTheGroupsOfTheSplit(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		if got := len(blocksOf(&Result{Outcomes: newOutcomes(d)})); got != want {
+		if got := len(blocksOf((&Result{Outcomes: newOutcomes(d)}).measured())); got != want {
 			t.Errorf("%d questions: %d groups, want %d", questions, got, want)
 		}
 	}

@@ -34,7 +34,7 @@ func JackknifeMargin(replicates []float64) float64 {
 // A proportion, such as an accuracy, gets Wilson's interval instead, which stays between 0 and 1, and has a positive
 // width even if all examples are right. That interval assumes independent examples. To allow for correlated ones, n is
 // lowered to the number of independent examples that would give the same margin (the effective sample size: Korn and
-// Graubard, Survey Methodology 24, 1998).
+// Graubard, Survey Methodology 24, 1998). That number may exceed n only for a score with partial credit, such as ROUGE.
 func (m Metric) Around(value, margin float64, n int) Estimate {
 	if !m.isFraction {
 		return m.clip(Estimate{Value: value, Low: value - margin, High: value + margin})
@@ -42,7 +42,11 @@ func (m Metric) Around(value, margin float64, n int) Estimate {
 
 	if margin > 0 && value > 0 && value < 1 {
 		effective := math.Round(z95 * z95 * value * (1 - value) / (margin * margin))
-		n = max(1, int(min(float64(n), effective)))
+		limit := float64(n)
+		if m.hasPartialCredit {
+			limit = math.MaxInt32
+		}
+		n = max(1, int(min(limit, effective)))
 	}
 
 	low, high := Interval(value, n)

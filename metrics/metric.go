@@ -18,9 +18,10 @@ type Metric struct {
 	Lower     bool   // whether lower is better
 	OfAnswers bool   // whether a language model must generate answers to be scored
 
-	isFraction bool   // whether the value is between 0 and 1
-	unbounded  bool   // whether the value has no bounds
-	format     string // the format for fmt; the default has four decimals
+	isFraction       bool   // whether the value is between 0 and 1
+	hasPartialCredit bool   // whether it is the mean of scores that give partial credit, and so vary less than those of 0 or 1
+	unbounded        bool   // whether the value has no bounds
+	format           string // the format for fmt; the default has four decimals
 }
 
 var all = []Metric{
@@ -40,8 +41,8 @@ var all = []Metric{
 	{Key: R2, Name: "R2"},
 	{Key: Pearson, Name: "Pearson"},
 	{Key: Spearman, Name: "Spearman"},
-	{Key: NDCG10, Name: "nDCG@10", isFraction: true},
-	{Key: MRR10, Name: "MRR@10", isFraction: true},
+	{Key: NDCG10, Name: "nDCG@10", isFraction: true, hasPartialCredit: true},
+	{Key: MRR10, Name: "MRR@10", isFraction: true, hasPartialCredit: true},
 	{Key: Accuracy1, Name: "accuracy@1", isFraction: true},
 	{Key: Accuracy10, Name: "accuracy@10", isFraction: true},
 	{Key: Recall1, Name: "recall@1", isFraction: true},
@@ -59,10 +60,10 @@ var all = []Metric{
 	unbounded(MeanReward),
 	unbounded(MeanLength),
 	{Key: ExactMatch, Name: "exact match", OfAnswers: true, isFraction: true},
-	{Key: TokenF1, Name: "F1 of words", OfAnswers: true, isFraction: true},
-	{Key: Rouge1, Name: "ROUGE-1", OfAnswers: true, isFraction: true},
-	{Key: Rouge2, Name: "ROUGE-2", OfAnswers: true, isFraction: true},
-	{Key: RougeL, Name: "ROUGE-L", OfAnswers: true, isFraction: true},
+	{Key: TokenF1, Name: "F1 of words", OfAnswers: true, isFraction: true, hasPartialCredit: true},
+	{Key: Rouge1, Name: "ROUGE-1", OfAnswers: true, isFraction: true, hasPartialCredit: true},
+	{Key: Rouge2, Name: "ROUGE-2", OfAnswers: true, isFraction: true, hasPartialCredit: true},
+	{Key: RougeL, Name: "ROUGE-L", OfAnswers: true, isFraction: true, hasPartialCredit: true},
 	{Key: BLEU, Name: "BLEU", OfAnswers: true, format: "%.2f"},
 }
 
