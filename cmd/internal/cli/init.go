@@ -41,7 +41,8 @@ size of the model. "carillon train DATA --base MODEL" does the same and trains a
 
 func (f initFlags) run(cmd *cobra.Command, file string) error {
 	if f.base == "" {
-		return usage(cmd, "--base is missing: the model to start from, by its name on the Hugging Face Hub or its directory")
+		return usage(cmd, "--base is missing: the model to start from, by its name on the Hugging Face Hub or its directory; "+
+			"docs/guides/base-models.md helps you to choose one")
 	}
 
 	text, err := f.text(cmd, file)

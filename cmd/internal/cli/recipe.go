@@ -152,7 +152,7 @@ func loadRecipe(path string) (carillon.Recipe, error) {
 	recipe, err := carillon.LoadRecipe(path)
 	if err != nil && records.IsFileName(path) {
 		err = fmt.Errorf("%s is data, not a recipe: carillon train %[1]s --base MODEL trains on it, "+
-			"and carillon init %[1]s --base MODEL writes a recipe", path)
+			"and carillon init %[1]s --base MODEL writes a recipe; docs/guides/base-models.md helps you to choose a model", path)
 	}
 	return recipe, err
 }
