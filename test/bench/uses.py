@@ -19,14 +19,18 @@ from typing import Callable
 from xml.etree import ElementTree
 
 import numpy as np
+from rouge_score.rouge_scorer import RougeScorer
 from seqeval.metrics.sequence_labeling import get_entities
 from sklearn.feature_extraction.text import TfidfVectorizer
 from sklearn.linear_model import LogisticRegression
 from sklearn.model_selection import GridSearchCV, GroupKFold
 from sklearn.pipeline import Pipeline
 
-BASE = "sentence-transformers/all-MiniLM-L6-v2"
+MINILM = "sentence-transformers/all-MiniLM-L6-v2"
+SMOLLM2 = "HuggingFaceTB/SmolLM2-135M-Instruct"
+T5 = "google-t5/t5-small"
 PASSAGE_WORDS = 60
+ANSWER_TOKENS = 96
 RESAMPLES = 5000
 
 
@@ -53,6 +57,12 @@ def ener(data):
             yield {"group": f"filing {filing}", "text": words, "target": tags}
 
 
+def plain_english(data):
+    """Yields passages of terms of service, each with its summary. A group is a summary, because many passages share theirs."""
+    for record in json.loads((data / "legal_summarization/all_v1.json").read_bytes()).values():
+        yield {"group": record["reference_summary"], "text": record["original_text"], "target": record["reference_summary"]}
+
+
 def sentfin(data):
     """Yields the headlines that name one entity, such as a company, each with its sentiment. A group is an entity's name."""
     with open(data / "SEntFiN/SEntFiN.csv", newline="", encoding="utf-8") as file:
@@ -70,11 +80,20 @@ class Use:
     task: str
     training: int  # the number of records, including those of the validation set
     test: int
+    base: str = MINILM
+    settings: tuple = ()  # the recipe's keys that are not hyperparameters, as key=value
+
+    @property
+    def generates(self):
+        return self.task in ("causal_lm", "seq2seq_lm")
 
 
 USES = {
     "medical": Use(medquad, "embedding", training=400, test=500),
+    "medical-answers": Use(medquad, "causal_lm", training=200, test=100, base=SMOLLM2),
     "legal": Use(ener, "token_cls", training=1000, test=1500),
+    "legal-summaries": Use(plain_english, "seq2seq_lm", training=200, test=150, base=T5,
+                           settings=('source_prefix="summarize: "', "excess_length_strategy=truncate")),
     "financial": Use(sentfin, "seq_cls", training=1000, test=2000),
 }
 
@@ -90,8 +109,12 @@ def main(data, out, *names):
 
         sides = {"the default job": evaluate(use, directory, "default", train(use, directory, "default"))}
         if use.task == "embedding":
-            sides["the untuned model"] = evaluate(use, directory, "untuned", BASE, *columns(use))
+            sides["the untuned model"] = evaluate(use, directory, "untuned", use.base, *columns(use))
             sides["TF-IDF"] = search_by_words(test)
+        elif use.generates:
+            sides["the untuned model"] = evaluate(use, directory, "untuned", use.base, *columns(use))
+            sides["the target of the nearest training text, by TF-IDF"] = copy_by_words(training, test)
+            sides["the text's first sentence"] = [re.split(r"(?<=[.?]) ", text)[0] for text in column(test, "text")]
         else:
             frozen = train(use, directory, "frozen", "--method", "feature")
             sides["a linear model on the frozen embeddings"] = evaluate(use, directory, "frozen", frozen)
@@ -127,7 +150,8 @@ def column(records, name):
 
 def columns(use):
     """Returns the flags that tell carillon how to read the records."""
-    return ["--input", "text", "--output", "target", "--set", f"task_type={use.task}"]
+    settings = [word for setting in (f"task_type={use.task}", *use.settings) for word in ("--set", setting)]
+    return ["--input", "text", "--output", "target", *settings]
 
 
 def carillon(*args):
@@ -138,17 +162,20 @@ def train(use, directory, name, *flags):
     """Returns the directory of the finished run."""
     run = directory / name
     if not (run / "report.html").exists():
-        carillon("train", directory / "training.jsonl", "--base", BASE, *columns(use), "--split-by", "group", "--out", run, *flags)
+        carillon("train", directory / "training.jsonl", "--base", use.base, *columns(use), "--split-by", "group", "--out", run, *flags)
     return run
 
 
 def evaluate(use, directory, name, *model):
-    """Returns the predicted class or tags of each test record, or for a search whether the first passage is the right one."""
+    """Returns the class, tags or answer for each test record, or for a search whether the first passage is the right one."""
     file = directory / f"{name}.jsonl"
     if not file.exists():
-        carillon("eval", *model, directory / "test.jsonl", "--out", file)
+        length = ["--max-new-tokens", str(ANSWER_TOKENS)] if use.generates else []
+        carillon("eval", *model, directory / "test.jsonl", "--out", file, *length)
 
     records = [json.loads(line) for line in file.read_bytes().splitlines()]
+    if use.generates:
+        return column(records, "answer")
     return column(records, "accuracy_at_1" if use.task == "embedding" else "prediction")
 
 
@@ -159,6 +186,14 @@ def search_by_words(test):
 
     cosines = vectorizer.transform(column(test, "text")) @ vectorizer.transform(passages).T
     return passages[cosines.toarray().argmax(axis=1)] == column(test, "target")
+
+
+def copy_by_words(training, test):
+    """Returns for each test text the target of the nearest training text, by the cosine of TF-IDF vectors."""
+    vectorizer = TfidfVectorizer(sublinear_tf=True).fit(column(training, "text"))
+
+    cosines = vectorizer.transform(column(test, "text")) @ vectorizer.transform(column(training, "text")).T
+    return [training[i]["target"] for i in cosines.toarray().argmax(axis=1)]
 
 
 def classify_by_words(training, test):
@@ -216,6 +251,11 @@ def scores(use, test, predictions, weights):
     """Returns the value of each metric for each row of the weights."""
     if use.task == "embedding":
         return {"accuracy@1": weights @ predictions / weights.sum(axis=1)}
+
+    if use.generates:
+        scorer = RougeScorer(["rougeL"])
+        rouge = [scorer.score(r["target"], answer)["rougeL"].fmeasure for r, answer in zip(test, predictions, strict=True)]
+        return {"ROUGE-L": weights @ rouge / weights.sum(axis=1)}
 
     if use.task == "token_cls":
         pairs = [(set(get_entities(r["target"])), set(get_entities(tags))) for r, tags in zip(test, predictions)]
