@@ -25,7 +25,7 @@ import (
 
 var update = flag.Bool("update", false, "write the table in "+defaultJobsPage)
 
-const defaultJobsPage = "../../docs/reference/default-jobs.md"
+const defaultJobsPage = "../../docs/start/gpu.md"
 
 // workload is a model's config.json with a dataset. The lengths of the texts are log-normal, and each byte is a token.
 type workload struct {
