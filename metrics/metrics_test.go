@@ -239,8 +239,7 @@ func TestInterval(t *testing.T) {
 
 func TestPartialCreditGivesANarrowerInterval(t *testing.T) {
 	for key, want := range map[string]float64{RougeL: 0.02, NDCG10: 0.02, ExactMatch: 0.096} {
-		i := slices.IndexFunc(all, func(m Metric) bool { return m.Key == key })
-		e := all[i].Around(0.5, 0.02, 100)
+		e := Named(key).Around(0.5, 0.02, 100)
 		if got := (e.High - e.Low) / 2; math.Abs(got-want) > 1e-3 {
 			t.Errorf("%s has a margin of %.4f, want %v", key, got, want)
 		}
