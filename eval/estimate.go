@@ -72,7 +72,7 @@ func (r *Result) Margin(other *Result, m metrics.Metric) float64 {
 		return float64(lead)/float64(len(r.measured())) + roundingTolerance
 	}
 
-	b := blocksOf(slices.Concat(r.measured(), other.measured()))
+	b := blocksOf(slices.Concat(sampleOf(r, m), sampleOf(other, m)))
 	differences := withoutEachBlock(r, m, b)
 	for i, x := range withoutEachBlock(other, m, b) {
 		differences[i] -= x

@@ -79,22 +79,36 @@ func TestAPerfectScoreHasAnInterval(t *testing.T) {
 	}
 }
 
-func TestUnansweredPromptsDoNotNarrowTheIntervalOfAnswers(t *testing.T) {
-	r := &Result{Task: tasks.CausalLM}
-	for i := range 40 {
-		r.Outcomes = append(r.Outcomes, Outcome{
-			Example:    schema.Example{Prompt: fmt.Sprint("question ", i), Completion: "a b c d"},
-			Prediction: predict.Prediction{Answer: "a b c d"[:3+2*(i%2)]},
-			Answered:   i < 4,
-			Tokens:     1,
-		})
+func TestUnansweredPromptsDoNotNarrowIntervalsOrMargins(t *testing.T) {
+	// answering returns a result in which only the first prompts have answers.
+	answering := func(prompts int, answers ...string) *Result {
+		r := &Result{Task: tasks.CausalLM}
+		for i := range prompts {
+			example := schema.Example{Prompt: fmt.Sprint("question ", i), Completion: "a b c d"}
+			r.Outcomes = append(r.Outcomes, Outcome{Example: example, Tokens: 1})
+		}
+
+		for i, answer := range answers {
+			r.Outcomes[i].Prediction = predict.Prediction{Answer: answer}
+			r.Outcomes[i].Answered = true
+		}
+		return r
 	}
 
 	rouge := metrics.Named(metrics.RougeL)
-	got, _ := r.Estimate(rouge)
-	want, _ := (&Result{Task: r.Task, Outcomes: r.Outcomes[:4]}).Estimate(rouge)
+	ours := []string{"a b", "a b c", "a b", "a b c"}
+	theirs := []string{"a", "a", "a b", "a b"}
+
+	got, _ := answering(40, ours...).Estimate(rouge)
+	want, _ := answering(4, ours...).Estimate(rouge)
 	if got != want || got.Low >= got.High {
-		t.Errorf("got %+v, want %+v", got, want)
+		t.Errorf("the estimate is %+v, want %+v", got, want)
+	}
+
+	margin := answering(40, ours...).Margin(answering(40, theirs...), rouge)
+	wantMargin := answering(4, ours...).Margin(answering(4, theirs...), rouge)
+	if margin != wantMargin || margin <= 0 {
+		t.Errorf("the margin is %v, want %v", margin, wantMargin)
 	}
 }
 
