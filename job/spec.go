@@ -176,7 +176,7 @@ type Objective struct {
 	// each lane uses one per step.
 	KLTexts int `json:"kl_texts,omitempty"`
 
-	// Pooling says how an embedding model, or a [classifier on its embeddings](../guides/embeddings.md#classifiers), reduces
+	// Pooling says how an embedding model, or a [classifier on it](../guides/classification.md#classifiers-on-embedding-models), reduces
 	// a text's token vectors to one: mean, max, cls (the first token), last (the last token), weightedmean (later tokens
 	// count more) or mean_sqrt_len (sum / sqrt(length)). The value none gives a classifier the standard
 	// ForSequenceClassification head, which transformers' `pipeline` requires.

@@ -43,7 +43,7 @@ type Row struct {
 	Loss         float64 `json:"validation_loss,omitempty"`
 
 	Steps           uint64   `json:"steps,omitempty"` // training steps of the checkpoint that was scored
-	Seconds         float64  `json:"seconds"`         // duration of one run
+	Seconds         float64  `json:"seconds"`         // duration of the slowest seed's run
 	TokensPerSecond float64  `json:"tokens_per_second"`
 	PeakBytes       int64    `json:"peak_bytes"`           // peak memory of a node
 	BytesPerStep    float64  `json:"bytes_per_step"`       // bytes that a node sends per step
