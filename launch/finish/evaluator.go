@@ -9,6 +9,7 @@ import (
 
 	"carillon/eval"
 	"carillon/internal/durable"
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model"
@@ -52,7 +53,7 @@ func (j Job) Evaluate(ctx context.Context) error {
 	training := report.Training{
 		Record:     r.Record,
 		Spec:       e.Spec,
-		Width:      e.Base.Width,
+		Base:       recipe.Base{Width: e.Base.Width, HeadScale: model.Traits(e.Spec.BaseModel).HeadScale},
 		Curve:      curve,
 		RecipePath: r.Path(r.Files.Recipe),
 	}

@@ -16,7 +16,7 @@ import (
 )
 
 func TestOtherRate(t *testing.T) {
-	usual := recipe.LearningRate(job.Tuning{Method: "lora"}, "", 0)
+	usual := recipe.LearningRate(job.Tuning{Method: "lora"}, "", recipe.Base{})
 	for _, tt := range []struct {
 		name             string
 		rate, last, want float64
