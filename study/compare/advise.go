@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
 )
 
 // Advice recommends a method, or a baseline, and says why in two sentences.
@@ -21,9 +22,16 @@ type Advice struct {
 // of a loss. Table.better requires a larger difference if the scores are noisy.
 const minDifference = 0.005
 
-// advise returns the table's recommendation. It recommends a baseline, such as the untuned model, if no trained
-// method clearly beats it and it exists as a model that the user can load. Otherwise it recommends a trained method
-// that is about as good as the best, and cheap.
+// A small validation set makes no difference significant. A row that is behind by more than these amounts is still not
+// recommended, because the absence of proof does not make it as good as the best.
+const (
+	largeScoreDifference = 0.05
+	largeLossDifference  = 0.1 // relative to the higher loss
+)
+
+// advise returns the table's recommendation. It recommends a baseline, such as the untuned model, if that is about as
+// good as the best trained method, and exists as a model that the user can load. Otherwise it recommends a trained
+// method that is about as good as the best, and cheap.
 func (t Table) advise() Advice {
 	best, ok := t.best()
 	if !ok {
@@ -31,7 +39,7 @@ func (t Table) advise() Advice {
 	}
 
 	_, baselines := t.split()
-	unbeaten := slices.DeleteFunc(baselines, func(b Row) bool { return t.better(best, b) })
+	unbeaten := slices.DeleteFunc(baselines, func(b Row) bool { return !t.aboutAsGood(b, best) })
 	slices.SortStableFunc(unbeaten, t.bestFirst)
 	if i := slices.IndexFunc(unbeaten, func(b Row) bool { return b.Saved != "" }); i >= 0 {
 		b := unbeaten[i]
@@ -48,7 +56,7 @@ func (t Table) advise() Advice {
 
 	choice, why := t.choose()
 	reason := fmt.Sprintf("Take %s: its %s %s.", choice.Method, t.Metric, why)
-	reason += t.cost(choice) + t.drawbacks(choice) + note + t.unfinished()
+	reason += t.cost(choice) + t.drawbacks(choice) + note + t.uncertainLead(best) + t.unfinished()
 	return Advice{Method: choice.Method, Reason: reason, Saved: choice.Saved}
 }
 
@@ -64,7 +72,7 @@ func (t Table) choose() (choice Row, why string) {
 	best, _ := t.best()
 	trained, _ := t.split()
 
-	nearBest := slices.DeleteFunc(t.bestOfEachMethod(), func(r Row) bool { return t.better(best, r) })
+	nearBest := slices.DeleteFunc(t.bestOfEachMethod(), func(r Row) bool { return !t.aboutAsGood(r, best) })
 	aboveBaseline := prefer(nearBest, func(r Row) bool { return r.Headline.Mark() == "" })
 	lowForgetting := withoutForgetful(aboveBaseline)
 	mergeable := prefer(lowForgetting, func(r Row) bool { return r.Merges || !t.Generates })
@@ -72,11 +80,14 @@ func (t Table) choose() (choice Row, why string) {
 
 	isBest := func(r Row) bool { return r.Method == best.Method }
 	isRival := func(r Row) bool { return !isBest(r) && !t.better(best, r) }
+	isCloseRival := func(r Row) bool { return !isBest(r) && t.aboutAsGood(r, best) }
 	switch {
 	case len(trained) == 1:
 		return choice, fmt.Sprintf("is %.4f", choice.Quality)
 	case !slices.ContainsFunc(trained, isRival):
 		return choice, fmt.Sprintf("of %.4f is clearly the best of the trained methods", choice.Quality)
+	case !slices.ContainsFunc(trained, isCloseRival):
+		return choice, fmt.Sprintf("of %.4f is the best", choice.Quality)
 	case isBest(choice):
 		return choice, fmt.Sprintf("of %.4f is the best, though others are about as good", choice.Quality)
 	}
@@ -147,6 +158,24 @@ func withoutForgetful(rows []Row) []Row {
 	return prefer(rows, func(r Row) bool { return valueOrZero(r.Forgetting) <= max(lowest, 0)+muchForgotten })
 }
 
+// uncertainLead returns a sentence that names the rows over which the best has a large but insignificant lead, or "".
+func (t Table) uncertainLead(best Row) string {
+	trained, baselines := t.split()
+
+	var names []string
+	for _, r := range slices.Concat(baselines, trained) {
+		if t.farAhead(best, r) && !t.better(best, r) {
+			names = append(names, r.Method)
+		}
+	}
+
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" The lead of %s over %s is large, but could be chance on %d validation examples.",
+		best.Method, english.WordSeries(names, "and"), t.Examples)
+}
+
 // unfinished returns a sentence that names the methods that were still learning at their last step, or "".
 func (t Table) unfinished() string {
 	var names []string
@@ -199,6 +228,17 @@ func (t Table) better(a, b Row) bool {
 	samplingError := a.score().Margin(b.score(), t.metric)
 	return math.Abs(a.Quality-b.Quality) > max(threshold, seedNoise, samplingError)
 }
+
+// farAhead reports whether a has a large lead over b, significant or not.
+func (t Table) farAhead(a, b Row) bool {
+	if t.HigherIsBetter {
+		return a.Quality-b.Quality > largeScoreDifference
+	}
+	return b.Quality-a.Quality > largeLossDifference*math.Abs(b.Quality)
+}
+
+// aboutAsGood reports whether the best row's lead over r is neither significant nor large.
+func (t Table) aboutAsGood(r, best Row) bool { return !t.better(best, r) && !t.farAhead(best, r) }
 
 // cheapest returns the row with the smallest file among those that are about as fast as the fastest.
 func cheapest(rows []Row) Row {

@@ -120,6 +120,22 @@ func TestAdviseCountsExamples(t *testing.T) {
 	}
 }
 
+func TestFewExamplesDoNotExcuseALargeDeficit(t *testing.T) {
+	table := tableOf(metrics.Accuracy,
+		Row{Method: "bag of words", Baseline: true, Saved: "words", Quality: 0.50},
+		Row{Method: "lora", Quality: 0.63, Seconds: 24},
+		Row{Method: "feature", Quality: 0.50, Seconds: 3})
+	table.Examples = 30
+	for i, r := range table.Rows {
+		table.Rows[i].Low, table.Rows[i].High = metrics.Interval(r.Quality, table.Examples)
+	}
+
+	want := `^Take lora: .* is the best\. .* over bag of words and feature is large, but could be chance on 30 validation examples`
+	if got := table.advise().Reason; !regexp.MustCompile(want).MatchString(got) {
+		t.Errorf("%s\nwant %s", got, want)
+	}
+}
+
 // withDeviations returns an evaluation whose examples' losses deviate from their mean by these amounts.
 func withDeviations(all ...float64) *eval.Result {
 	r := &eval.Result{Task: tasks.CausalLM}
