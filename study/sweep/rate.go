@@ -6,6 +6,7 @@ import (
 
 	"carillon"
 	"carillon/job"
+	"carillon/run"
 	"carillon/study/trial"
 )
 
@@ -20,6 +21,13 @@ var rateFactors = []float64{0.1, 0.3, 1, 3}
 func BestRate(ctx context.Context, env carillon.Env, p *carillon.Plan, runner carillon.Runner) (*carillon.Plan, error) {
 	if p.Spec.IsFitted() {
 		return nil, job.BadInput(fmt.Errorf("method %s has no learning rate to find", p.Spec.Method))
+	}
+
+	// Train would refuse such a directory too, but only after all trials.
+	earlier, err := run.Open(p.Spec.OutputDir)
+	isInUse := err == nil && (earlier.Export != "" || earlier.Steps > 0)
+	if isInUse {
+		return nil, job.BadInput(fmt.Errorf("%s %w; choose another output_dir, or remove it", p.Spec.OutputDir, carillon.ErrDirInUse))
 	}
 
 	rates := Dimension{Key: "learning_rate"}
