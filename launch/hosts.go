@@ -115,6 +115,9 @@ func trainWhileAlive(ctx context.Context, t *training, cluster *ssh.Cluster, c *
 		// Monitor does not notice a host that loses power, because its SSH connection stays open.
 		return fmt.Errorf("%w: %w", ssh.ErrNoQuorum, err)
 	}
+	if errors.Is(err, client.ErrNoAnswer) {
+		err = fmt.Errorf("%w at %s: %w", ssh.ErrUnreachable, cluster.Coordinators(), err)
+	}
 	if err != nil {
 		return cmp.Or(context.Cause(clusterCtx), err)
 	}
@@ -145,6 +148,7 @@ func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err err
 		Env:           append(slices.Clip(open.Env), backend.FlagsEnv, xlaplugin.IndexEnv),
 		LogDir:        t.run.Path(run.LogDir),
 		Note:          t.env.Note,
+		Offline:       t.env.Offline,
 		AllowPrograms: t.spec.RunsPrograms(), // Grader scripts are allowed, because they run on the user's own machines.
 	}
 	if cfg.Hosts, cfg.Runner, err = h.machines(ctx); err != nil {

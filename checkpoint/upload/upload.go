@@ -195,6 +195,9 @@ func (f file) size() (n int64) {
 
 func readManifest(ctx context.Context, store objstore.Store, hash string) (m manifest, err error) {
 	text, _, err := objstore.ReadAll(ctx, store, checkpoint.ModelKey(hash))
+	if errors.Is(err, objstore.ErrNotExist) {
+		return m, fmt.Errorf("%w; check that all machines share one store", err)
+	}
 	if err != nil {
 		return m, err
 	}

@@ -107,6 +107,13 @@ func TestADamagedModelIsRefused(t *testing.T) {
 	}
 }
 
+func TestAMissingModelPointsToAnUnsharedStore(t *testing.T) {
+	_, err := Get(t.Context(), &objstore.Mem{}, objstore.SHA256(nil), t.TempDir(), nothing)
+	if !errors.Is(err, objstore.ErrNotExist) || !strings.Contains(err.Error(), "share one store") {
+		t.Errorf("the error is %v", err)
+	}
+}
+
 // spoil replaces the first object under prefix by another of its size.
 func spoil(t *testing.T, store objstore.Store, prefix string) {
 	t.Helper()

@@ -27,6 +27,7 @@ type Config struct {
 	Job           job.ID   // part of the remote directory's name
 	Store         string
 	AllowPrograms bool         // whether the nodes may run the job's grader scripts
+	Offline       bool         // whether the nodes must not download XLA's plugins
 	Devices       string       // as in `carillon node --devices`; Host.Slots sets the number of devices
 	Port          int          // the coordinators' NATS port; raft uses Port+1, and nodes Port+2 and above
 	Env           []string     // names of environment variables to pass on, such as the credentials of the store
@@ -213,6 +214,9 @@ func (c *Cluster) startAll() error {
 		if c.cfg.AllowPrograms {
 			args = append(args, "--allow-grader-programs")
 		}
+		if c.cfg.Offline {
+			args = append(args, "--offline")
+		}
 		if err := c.start(i, name, args, c.path("token")); err != nil {
 			return err
 		}
@@ -261,6 +265,9 @@ func (c *Cluster) listen(h Host, portOffset int) string {
 
 // ErrNoQuorum means that so many coordinators are lost that the others cannot elect a leader.
 var ErrNoQuorum = errors.New("no majority of the coordinators can be reached")
+
+// ErrUnreachable means that the coordinators were started, but do not answer this machine's requests.
+var ErrUnreachable = errors.New("this machine cannot reach the coordinators")
 
 // Monitor tells Config.Note about each process that exits, until ctx ends. As soon as the coordinators lose their
 // quorum, it returns an error that wraps ErrNoQuorum.

@@ -68,6 +68,31 @@ func TestAProcessLeavesNoFiles(t *testing.T) {
 	}
 }
 
+func TestOfflineModeReachesTheNodes(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("TMPDIR", dir)
+	if err := os.WriteFile(filepath.Join(dir, "token"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	c := &Cluster{
+		cfg:       Config{Hosts: []Host{{Name: "a"}}, Runner: thisMachine{}, LogDir: dir, Offline: true},
+		localDir:  dir,
+		remoteDir: "carillon-job",
+		programs:  []string{"echo"},
+		hostOf:    map[*subprocess.Process]int{},
+	}
+	if err := c.startAll(); err != nil {
+		t.Fatal(err)
+	}
+	testtool.Receive(t, c.processes[0].Done())
+
+	args, err := os.ReadFile(filepath.Join(dir, "n1.log"))
+	if err != nil || !strings.Contains(string(args), " --offline") {
+		t.Errorf("the node has the arguments %q (%v)", args, err)
+	}
+}
+
 // lostHost fails each script after it has read its input.
 type lostHost struct{}
 

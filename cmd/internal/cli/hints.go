@@ -85,6 +85,7 @@ var hints = []struct {
 	{wraps(agent.ErrDirInUse), "start each with its own --dir"},
 	{wraps(agent.ErrNameTaken), "--name sets it"},
 	{wraps(ssh.ErrNoQuorum), "--resume continues from the last checkpoint, also with other --hosts"},
+	{wraps(ssh.ErrUnreachable), "open that port to this machine, and give --hosts addresses or DNS names, not aliases of ssh"},
 	{wraps(client.ErrNoAnswer), "check --coordinators; if a majority has lost its disks, see carillon cluster coordinators recover"},
 	{wraps(client.ErrUnknownCredential), "--force revokes it anyway"},
 	{wraps(agent.ErrNoCoordinators), "set --coordinators or --token-file"},

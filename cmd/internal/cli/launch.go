@@ -35,9 +35,9 @@ processes of the kind that --devices names:
   gpu1 slots=4
   alice@gpu2
 
-ssh must work without a password, and the machines must reach each other by the names in the
-file. Inside a Slurm allocation no host file is needed: srun starts everything. For hosts
-with another architecture or system than this machine's, pass their program with --program.
+ssh must work without a password, and all machines, including this one, must reach the hosts by
+the names in the file. Inside a Slurm allocation no host file is needed: srun starts everything. For
+hosts with another architecture or system than this machine's, pass their program with --program.
 
 The store is a bucket, or a directory that all machines share. Ctrl-C and SIGTERM end the job
 with a checkpoint; --resume continues from it, also on other machines.

@@ -89,11 +89,13 @@ func TestABusyPortGetsItsFix(t *testing.T) {
 	}
 }
 
-// When the hosts of launch freeze, its error has two causes. The hint for the second names a flag that launch lacks.
-func TestALostQuorumGetsItsFix(t *testing.T) {
-	message := withHint(fmt.Errorf("%w: %w", ssh.ErrNoQuorum, client.ErrNoAnswer))
-	if !strings.Contains(message, "--resume") {
-		t.Errorf("the message is %q, want one with --resume", message)
+// When the hosts of launch do not answer, its error has two causes. The hint for the second names a flag that launch lacks.
+func TestSilentHostsGetTheirFix(t *testing.T) {
+	for cause, want := range map[error]string{ssh.ErrNoQuorum: "--resume", ssh.ErrUnreachable: "open that port"} {
+		message := withHint(fmt.Errorf("%w: %w", cause, client.ErrNoAnswer))
+		if !strings.Contains(message, want) {
+			t.Errorf("the message is %q, want one with %q", message, want)
+		}
 	}
 }
 
