@@ -117,6 +117,7 @@ func trainingLine(r run.Record) string {
 
 	if r.Choice != nil {
 		line += fmt.Sprintf(" (after step %d, which has the best %s)", r.BestStep, metrics.Named(r.Choice.Metric).Name)
+		line += "; that choice makes the validation scores optimistic"
 	} else if r.BestStep > 0 {
 		line += fmt.Sprintf(" (the best, after step %d)", r.BestStep)
 	}
