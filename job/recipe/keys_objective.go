@@ -66,7 +66,7 @@ func classKeys() []key {
 		{
 			name:         "balance",
 			value:        "none",
-			doc:          "weights if a class is [rare](../guides/challenges/small-datasets.md#class-imbalance), otherwise none",
+			doc:          "weights for [most imbalanced datasets](../guides/challenges/small-datasets.md#class-imbalance), otherwise none",
 			choose:       chooseBalance,
 			supersededBy: []string{"class_weights", "balance_by"},
 			choices: &choices{
