@@ -19,6 +19,7 @@ type Metric struct {
 	OfAnswers bool   // whether a language model must generate answers to be scored
 
 	isFraction       bool   // whether the value is between 0 and 1
+	isPercentage     bool   // whether the value is between 0 and 100
 	hasPartialCredit bool   // whether it is the mean of scores that give partial credit, and so vary less than those of 0 or 1
 	unbounded        bool   // whether the value has no bounds
 	format           string // the format for fmt; the default has four decimals
@@ -64,7 +65,7 @@ var all = []Metric{
 	{Key: Rouge1, Name: "ROUGE-1", OfAnswers: true, isFraction: true, hasPartialCredit: true},
 	{Key: Rouge2, Name: "ROUGE-2", OfAnswers: true, isFraction: true, hasPartialCredit: true},
 	{Key: RougeL, Name: "ROUGE-L", OfAnswers: true, isFraction: true, hasPartialCredit: true},
-	{Key: BLEU, Name: "BLEU", OfAnswers: true, format: "%.2f"},
+	{Key: BLEU, Name: "BLEU", OfAnswers: true, isPercentage: true, format: "%.2f"},
 }
 
 func unbounded(key string) Metric { return Metric{Key: key, Name: key, unbounded: true} }
@@ -95,6 +96,17 @@ func (m Metric) Gain(a, b float64) float64 {
 		return b - a
 	}
 	return a - b
+}
+
+// Ceiling returns the score of a perfect model. ok is false if lower is better, or if the metric has no bounds.
+func (m Metric) Ceiling() (score float64, ok bool) {
+	switch {
+	case m.Lower || m.unbounded:
+		return 0, false
+	case m.isPercentage:
+		return 100, true
+	}
+	return 1, true
 }
 
 // Compare orders results by the metric, the worst first. A result that lacks the metric is the worst. The loss

@@ -22,11 +22,11 @@ type Advice struct {
 // of a loss. Table.better requires a larger difference if the scores are noisy.
 const minDifference = 0.005
 
-// A small validation set makes no difference significant. A row that is behind by more than these amounts is still not
-// recommended, because the absence of proof does not make it as good as the best.
+// On a small validation set, even a large difference is not significant. A row that is behind by more than these amounts
+// is still not recommended.
 const (
-	largeScoreDifference = 0.05
-	largeLossDifference  = 0.1 // relative to the higher loss
+	largeScoreDifference    = 0.05 // relative to a perfect score
+	largeRelativeDifference = 0.1  // relative to the worse value, for losses and rewards
 )
 
 // advise returns the table's recommendation. It recommends a baseline, such as the untuned model, if that is about as
@@ -231,10 +231,11 @@ func (t Table) better(a, b Row) bool {
 
 // farAhead reports whether a has a large lead over b, significant or not.
 func (t Table) farAhead(a, b Row) bool {
-	if t.HigherIsBetter {
-		return a.Quality-b.Quality > largeScoreDifference
+	lead := t.metric.Gain(a.Quality, b.Quality)
+	if perfect, ok := t.metric.Ceiling(); ok {
+		return lead > largeScoreDifference*perfect
 	}
-	return b.Quality-a.Quality > largeLossDifference*math.Abs(b.Quality)
+	return lead > largeRelativeDifference*math.Abs(b.Quality)
 }
 
 // aboutAsGood reports whether the best row's lead over r is neither significant nor large.

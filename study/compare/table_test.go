@@ -136,6 +136,28 @@ func TestFewExamplesDoNotExcuseALargeDeficit(t *testing.T) {
 	}
 }
 
+func TestALargeLeadFollowsTheMetricsScale(t *testing.T) {
+	for _, c := range []struct {
+		metric          string
+		best, near, far float64
+	}{
+		{metrics.Accuracy, 0.80, 0.77, 0.70},
+		{metrics.BLEU, 42, 39, 32},
+		{metrics.MeanReward, 20, 19, 15},
+		{metrics.Loss, 2, 2.1, 2.5},
+	} {
+		table := tableOf(c.metric)
+		best := Row{Quality: c.best}
+
+		if table.farAhead(best, Row{Quality: c.near}) {
+			t.Errorf("%s: %v is far ahead of %v", c.metric, c.best, c.near)
+		}
+		if !table.farAhead(best, Row{Quality: c.far}) {
+			t.Errorf("%s: %v is not far ahead of %v", c.metric, c.best, c.far)
+		}
+	}
+}
+
 // withDeviations returns an evaluation whose examples' losses deviate from their mean by these amounts.
 func withDeviations(all ...float64) *eval.Result {
 	r := &eval.Result{Task: tasks.CausalLM}
