@@ -263,7 +263,7 @@ func (t *training) claimDir(mayReplace func(earlier *run.Run) bool) error {
 	}
 
 	hasResult := earlier.Export != ""
-	holdsOtherJob := earlier.Job != t.run.Job && (hasResult || earlier.Steps > 0)
+	holdsOtherJob := earlier.Job != t.run.Job && earlier.HasTrained()
 	if holdsOtherJob || (hasResult && !mayReplace(earlier)) {
 		return job.BadInput(fmt.Errorf("%s %w, job %s with method %s; choose another output_dir, or remove it",
 			t.run.Dir, ErrDirInUse, earlier.Job, earlier.Method))

@@ -84,6 +84,11 @@ func (r Record) ExportsFullModel() bool {
 	return job.ExportsFullModel(r.Method, r.Task)
 }
 
+// HasTrained reports whether the run has completed a step or exported a result, which another job must not overwrite.
+func (r *Run) HasTrained() bool {
+	return r.Steps > 0 || r.Export != ""
+}
+
 // Is reports whether dir is the directory of a run.
 func Is(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, RecordFile))

@@ -23,11 +23,8 @@ func BestRate(ctx context.Context, env carillon.Env, p *carillon.Plan, runner ca
 		return nil, job.BadInput(fmt.Errorf("method %s has no learning rate to find", p.Spec.Method))
 	}
 
-	// Train would refuse such a directory too, but only after all trials.
-	earlier, err := run.Open(p.Spec.OutputDir)
-	isInUse := err == nil && (earlier.Export != "" || earlier.Steps > 0)
-	if isInUse {
-		return nil, job.BadInput(fmt.Errorf("%s %w; choose another output_dir, or remove it", p.Spec.OutputDir, carillon.ErrDirInUse))
+	if err := checkUnused(p.Spec.OutputDir); err != nil {
+		return nil, err
 	}
 
 	rates := Dimension{Key: "learning_rate"}
@@ -59,6 +56,22 @@ func BestRate(ctx context.Context, env carillon.Env, p *carillon.Plan, runner ca
 		return nil, err
 	}
 	return carillon.NewPlan(ctx, env, recipe)
+}
+
+// checkUnused returns an error if dir holds an earlier run. Train would refuse it too, but only after all trials.
+func checkUnused(dir string) error {
+	if !run.Is(dir) {
+		return nil
+	}
+
+	earlier, err := run.Open(dir)
+	if err == nil && earlier.HasTrained() {
+		err = job.BadInput(fmt.Errorf("%s %w", dir, carillon.ErrDirInUse))
+	}
+	if err != nil {
+		return fmt.Errorf("%w; choose another output_dir, or remove it", err)
+	}
+	return nil
 }
 
 // shortRun returns the changes that shorten a job to rateSteps steps.
