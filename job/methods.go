@@ -21,7 +21,7 @@ type Method struct {
 	LearningRate float64
 	// MaxRate, if set, makes the default rate min(MaxRate, rate * 768 / hidden size), so that one value suits models
 	// of any size. The maximal update parametrization scales Adam's rate in this way (Yang et al., 2022, table 8).
-	// A large batch may then double that rate (recipe.DefaultRate).
+	// ScaledHeadFactor and a large batch (recipe.DefaultRate) may then raise that rate.
 	MaxRate float64
 	// RateWithHead, if set, replaces LearningRate in tasks with a classification or regression head. It is lower,
 	// because a high rate can destroy the head.

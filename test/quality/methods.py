@@ -1,6 +1,6 @@
 """Runs `carillon compare` with the six methods and their defaults, for one BERT, one GPT and one T5. Prints the tables of
 docs/guides/methods.md, and draws their plot as OUT/method-scores.svg. The times need an idle machine.
-Finished comparisons are kept in OUT, so an interrupted pass continues; another binary runs again."""
+Finished comparisons are kept in OUT, so an interrupted pass continues; a changed binary repeats them."""
 import argparse
 import dataclasses
 import json
@@ -108,7 +108,7 @@ def plot(tables, file):
         rows = {row["method"]: row for row in table["rows"]}
         for method in reversed(METHODS):
             row = rows[method]
-            panel.plot([row.get("low", 0), row["high"]], [method, method], color="#b45f06")
+            panel.plot([row.get("low", 0), row.get("high", 0)], [method, method], color="#b45f06")
             panel.plot(row["quality"], method, "o", color="#b45f06")
 
         baseline = max((row for row in table["rows"] if row.get("baseline")), key=lambda row: row["quality"])

@@ -23,7 +23,7 @@ func excerptOf(t *testing.T, name string) string {
 	}
 
 	if filepath.Ext(name) == ".yaml" {
-		return regexp.MustCompile(`(?m)^#.*\n| # .*`).ReplaceAllString(string(text), "")
+		return regexp.MustCompile(`(?m)^#.*\n`).ReplaceAllString(string(text), "")
 	}
 	return strings.Join(slices.Collect(strings.Lines(string(text)))[:datasetLines], "")
 }

@@ -153,13 +153,13 @@ func page(ts *testscript.TestScript, _ bool, args []string) {
 		}
 
 		printed := strings.ReplaceAll(ts.ReadFile("stdout"), ts.MkAbs(".")+"/", "")
-		if !*realModels || withoutCosts(printed) == withoutCosts(parts[2]) {
-			return match
+		if *realModels && *update {
+			return "<!-- output -->\n```text\n" + printed + "```"
 		}
-		if !*update {
+		if *realModels && withoutTimes(printed) != withoutTimes(parts[2]) {
 			ts.Fatalf("%s does not show this output; run make e2e SUITE=docs UPDATE=1", args[0])
 		}
-		return "<!-- output -->\n```text\n" + printed + "```"
+		return match
 	})
 
 	if current != text {
@@ -167,12 +167,12 @@ func page(ts *testscript.TestScript, _ bool, args []string) {
 	}
 }
 
-// cost matches a time or an amount of memory, such as "1m3.5s" or "1.2 GB".
-var cost = regexp.MustCompile(`\b(\d+m)?[\d.]+ ?(s|ms|MB|GB)\b`)
+// trainingTime matches the measured time in the summary of a run.
+var trainingTime = regexp.MustCompile(`(?m)^(\d+ steps|fitted) in [\d.]+ s`)
 
-// withoutCosts returns the part of an output that is the same on every machine.
-func withoutCosts(output string) string {
-	return strings.Join(strings.Fields(cost.ReplaceAllString(output, "")), " ")
+// withoutTimes returns the part of an output that is the same on every machine.
+func withoutTimes(output string) string {
+	return trainingTime.ReplaceAllString(output, "$1")
 }
 
 // python FILE N [CODE] runs the Nth block of Python of a page as a module, and then CODE.
