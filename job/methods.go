@@ -21,7 +21,7 @@ type Method struct {
 	LearningRate float64
 	// MaxRate, if set, makes the default rate min(MaxRate, rate * 768 / hidden size), so that one value suits models
 	// of any size. The maximal update parametrization scales Adam's rate in this way (Yang et al., 2022, table 8).
-	// ScaledHeadFactor and a large batch (recipe.DefaultRate) may then raise that rate.
+	// A large batch may then double that rate (recipe.DefaultRate).
 	MaxRate float64
 	// RateWithHead, if set, replaces LearningRate in tasks with a classification or regression head. It is lower,
 	// because a high rate can destroy the head.
@@ -31,9 +31,6 @@ type Method struct {
 	RateByOutput map[tasks.Output]float64
 	// OtherRate, if set, overrides all these rates for some settings of the method.
 	OtherRate *OtherRate
-	// ScaledHeadFactor, if set, multiplies the default rate for a model that scales down the input of its LM head. The
-	// original T5 does so, and its head's weights are correspondingly large. FLAN-T5 does not.
-	ScaledHeadFactor float64
 
 	Fitted        bool // for tasks with a head, it fits a linear model instead of training in steps
 	FullModel     bool // the result is a full model instead of an adapter, unless a linear model is fitted
@@ -155,11 +152,10 @@ var Methods = []Method{
 		Use:  "quick tasks, few resources",
 		Summary: "the model stays frozen; a small classifier is fitted to its embeddings, " +
 			"or a language model's output layer is trained",
-		LearningRate:     3e-4,
-		MaxRate:          1e-3,
-		ScaledHeadFactor: 200,
-		Fitted:           true,
-		FullModel:        true,
+		LearningRate: 3e-4,
+		MaxRate:      1e-3,
+		Fitted:       true,
+		FullModel:    true,
 	},
 }
 

@@ -169,7 +169,6 @@ func (p *Plan) measure(ctx context.Context, env run.Env) error {
 
 	traits := model.Traits(p.Spec.BaseModel)
 	p.facts.Base.Width = traits.Width
-	p.facts.Base.HeadScale = traits.HeadScale
 	p.facts.Base.Context = traits.Context
 	p.facts.Base.Decoder = traits.Causal
 	p.facts.Base.HostTable = traits.HostTable

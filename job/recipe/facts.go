@@ -46,8 +46,6 @@ type Base struct {
 	HasHead   bool   // the model has a trained classification head in the format of transformers
 	Decoder   bool   // the model is decoder-only
 
-	HeadScale float64 // the factor of the LM head's input, or 0 if it has none
-
 	Pooling   string      // the pooling in the model's sentence-transformers configuration
 	Prompts   job.Prompts // the prompts in the model's sentence-transformers configuration
 	HostTable string      // name of Gemma 4's per-layer embedding table, which is too large for a GPU, or ""

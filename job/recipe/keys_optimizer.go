@@ -97,9 +97,9 @@ const usualWidth = 768
 // MinSteps is how many steps a model needs to learn a task at the default learning rate.
 const MinSteps = 100
 
-// LearningRate returns the default learning rate of a method for a task, or 0 for an unknown method. It depends on
-// the base model's Width and HeadScale, which are 0 if they are unknown.
-func LearningRate(t job.Tuning, task tasks.Task, base Base) float64 {
+// LearningRate returns the default learning rate of a method for a task, or 0 for an unknown method. width is the
+// base model's hidden size, or 0 if that is unknown.
+func LearningRate(t job.Tuning, task tasks.Task, width int) float64 {
 	m := job.MethodNamed(t.Method)
 
 	switch {
@@ -118,18 +118,15 @@ func LearningRate(t job.Tuning, task tasks.Task, base Base) float64 {
 	}
 	rate *= task.Defaults().RateFactor
 
-	if m.MaxRate > 0 && base.Width > 0 {
-		rate = twoDigits(min(m.MaxRate, rate*usualWidth/float64(base.Width)))
-	}
-	if m.ScaledHeadFactor > 0 && base.HeadScale > 0 {
-		rate *= m.ScaledHeadFactor
+	if m.MaxRate > 0 && width > 0 {
+		return twoDigits(min(m.MaxRate, rate*usualWidth/float64(width)))
 	}
 	return rate
 }
 
 // DefaultRate returns LearningRate for a job's method, task and batch size.
-func DefaultRate(s job.Spec, base Base) float64 {
-	return twoDigits(LearningRate(s.Tuning, s.TaskType, base) * batchRateFactor(s))
+func DefaultRate(s job.Spec, width int) float64 {
+	return twoDigits(LearningRate(s.Tuning, s.TaskType, width) * batchRateFactor(s))
 }
 
 // twoDigits rounds a rate to two significant digits, as it is printed. A user who copies the printed rate into a
@@ -143,7 +140,7 @@ func chooseLearningRate(r *resolver) (any, string) {
 	s := r.spec
 	reason := r.ifTrained("for method " + s.Method + " and this size of model, batch and dataset")
 
-	rate := DefaultRate(s, r.facts.Base)
+	rate := DefaultRate(s, r.facts.Base.Width)
 	if rate == 0 {
 		// The key "method" reports the unknown method. Return any valid rate, so that learning_rate is not reported too.
 		return 1, ""

@@ -192,9 +192,6 @@ func describeRates() string {
 		if m.OtherRate != nil {
 			others = append(others, formatRate(m.OtherRate.Rate)+" "+m.OtherRate.When)
 		}
-		if m.ScaledHeadFactor > 0 {
-			others = append(others, fmt.Sprintf("%g times that for the original T5", m.ScaledHeadFactor))
-		}
 
 		text := formatRate(m.LearningRate) + " for " + m.Name
 		if others != nil {

@@ -31,9 +31,6 @@ func TestChoose(t *testing.T) {
 	persona := facts(384, 16, short, 0)
 	persona.Tokens.RepeatedAnswers = 0.7
 
-	scaledHead := facts(512, 240, short, 0)
-	scaledHead.Base.HeadScale = 0.044
-
 	type settings struct {
 		rate, warmup, epochs float64
 		batch, evalSteps     int
@@ -48,9 +45,6 @@ func TestChoose(t *testing.T) {
 		{"lora", facts(64, 240, short, 0), settings{3e-3, 0.1, 3, 8, 0, []int{24}}},
 		{"lora", facts(384, 16, short, 0), settings{1.5e-3, 0.1, 3, 8, 0, []int{24}}},
 		{"lora", persona, settings{3e-3, 0.1, 10, 8, 0, []int{24}}},
-		{"feature", facts(512, 240, short, 0), settings{4.5e-4, 0.1, 3, 8, 0, []int{24}}},
-		{"feature", scaledHead, settings{0.09, 0.1, 3, 8, 0, []int{24}}},
-		{"full", scaledHead, settings{7.5e-5, 0.1, 3, 8, 0, []int{24}}},
 		{"ia3", facts(384, 16, short, 0), settings{1e-3, 0.1, 10, 8, 0, []int{24}}},
 		{"full\nsample_packing: true\nsequence_len: 64", facts(768, 5000, nil, 0), settings{5e-5, 0.1, 3, 8, 0, []int{64}}},
 		{"full", facts(384, 240, short, 500), settings{1e-4, 0.1, 3, 8, 188, []int{24}}},

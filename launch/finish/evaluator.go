@@ -9,7 +9,6 @@ import (
 
 	"carillon/eval"
 	"carillon/internal/durable"
-	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model"
@@ -53,7 +52,7 @@ func (j Job) Evaluate(ctx context.Context) error {
 	training := report.Training{
 		Record:     r.Record,
 		Spec:       e.Spec,
-		Base:       recipe.Base{Width: e.Base.Width, HeadScale: model.Traits(e.Spec.BaseModel).HeadScale},
+		Width:      e.Base.Width,
 		Curve:      curve,
 		RecipePath: r.Path(r.Files.Recipe),
 	}

@@ -15,7 +15,7 @@ import (
 type Training struct {
 	run.Record
 	Spec       job.Spec
-	Base       recipe.Base // what the default learning rate depends on
+	Width      int // hidden size of the base model
 	Curve      run.Curve
 	RecipePath string // path of the recipe in the run's directory
 }
@@ -51,7 +51,7 @@ func (t Training) Advise() *run.Advice {
 	case doubt == "":
 		return nil
 	case t.Spec.IsFitted():
-		rate := recipe.LearningRate(job.Tuning{Method: "lora"}, t.Spec.TaskType, t.Base)
+		rate := recipe.LearningRate(job.Tuning{Method: "lora"}, t.Spec.TaskType, t.Width)
 		set := []string{"method=lora", fmt.Sprintf("learning_rate=%g", rate)}
 		setsPooling := func(s recipe.Setting) bool { return s.Key == "pooling" && s.Source != recipe.FromDefault }
 		if slices.ContainsFunc(t.Sources, setsPooling) {
@@ -173,7 +173,7 @@ func (t Training) advisedSteps() uint64 {
 }
 
 func (t Training) defaultRate() float64 {
-	return recipe.DefaultRate(t.Spec, t.Base)
+	return recipe.DefaultRate(t.Spec, t.Width)
 }
 
 func (t Training) rateIsFarTooLow() bool { return t.Spec.LearningRate < t.defaultRate()/2 }

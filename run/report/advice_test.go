@@ -16,7 +16,7 @@ import (
 )
 
 func TestOtherRate(t *testing.T) {
-	usual := recipe.LearningRate(job.Tuning{Method: "lora"}, "", recipe.Base{})
+	usual := recipe.LearningRate(job.Tuning{Method: "lora"}, "", 0)
 	for _, tt := range []struct {
 		name             string
 		rate, last, want float64
