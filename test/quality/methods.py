@@ -12,7 +12,7 @@ from matplotlib import pyplot
 from runs import Carillon, Results, write_records
 from tasks import MINILM, T5, TASKS
 
-METHODS = "full", "feature", "adapter", "prompt", "lora", "prefix"
+METHODS = "full", "lora", "adapter", "prompt", "prefix", "feature"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -114,6 +114,7 @@ def plot(tables, file):
         baseline = max((row for row in table["rows"] if row.get("baseline")), key=lambda row: row["quality"])
         panel.axvline(baseline["quality"], color="#5f6368", linestyle="--", linewidth=1)
         panel.set(title=COMPARISONS[name].title, xlabel=f"{table['metric']}; dashed: {baseline['method']}")
+        panel.locator_params(axis="x", nbins=4)
         panel.spines[["top", "right"]].set_visible(False)
 
     figure.savefig(file, metadata={"Date": None, "Creator": None})
