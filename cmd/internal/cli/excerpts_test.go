@@ -13,7 +13,7 @@ import (
 // excerpt matches a fenced block after a comment that names a file in recipes.
 var excerpt = regexp.MustCompile("(?m)^(<!-- (recipes/\\S+) -->\n```\\w+\n)(?s:.*?)^```$")
 
-// excerptOf returns what a page shows of a file: a recipe without its comments, or the first lines of a dataset.
+// excerptOf returns what a page shows of a file: a recipe without its comment lines, or the first lines of a dataset.
 func excerptOf(t *testing.T, name string) string {
 	const datasetLines = 3
 
