@@ -108,7 +108,8 @@ def plot(tables, file):
         rows = {row["method"]: row for row in table["rows"]}
         for method in reversed(METHODS):
             row = rows[method]
-            panel.plot([row.get("low", 0), row.get("high", 0)], [method, method], color="#b45f06")
+            if "high" in row:
+                panel.plot([row.get("low", 0), row["high"]], [method, method], color="#b45f06")
             panel.plot(row["quality"], method, "o", color="#b45f06")
 
         baseline = max((row for row in table["rows"] if row.get("baseline")), key=lambda row: row["quality"])
