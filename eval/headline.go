@@ -95,11 +95,14 @@ func (r *Result) Headline(m metrics.Metric) (h metrics.Headline, ok bool) {
 	h.BaselineValue = theirs[m.Key]
 	h.Standing = standingOf(r, t, theirs)
 
-	// The verdict Unclear means that the model is ahead of the baseline, but not significantly. It is based on the
-	// metrics in t.evidence, but is displayed beside the scores in m. If the model is not ahead in m, the verdict
-	// would contradict those scores, so lower it.
-	if h.Standing == metrics.Unclear && m.Gain(h.Value, h.BaselineValue) <= 0 {
+	// The verdict is based on the metrics in t.evidence, but is displayed beside the scores in m, which it must not
+	// contradict. A model can have learned something, by its loss, and yet be behind in m. It then gets no verdict.
+	gain := m.Gain(h.Value, h.BaselineValue)
+	switch {
+	case h.Standing == metrics.Unclear && gain <= 0:
 		h.Standing = metrics.NoBetter
+	case h.Standing == metrics.Better && gain < 0:
+		h.Standing = ""
 	}
 	return h, true
 }

@@ -161,6 +161,30 @@ func TestALanguageModelStandsBesideItsBase(t *testing.T) {
 	}
 }
 
+func TestALowerLossIsNotCalledBetterBesideWorseAnswers(t *testing.T) {
+	answering := func(answer string, loss float64) *Result {
+		r := &Result{Task: tasks.CausalLM}
+		for i := range 9 {
+			r.Outcomes = append(r.Outcomes, Outcome{
+				Example:    schema.Example{Prompt: fmt.Sprint("question ", i), Completion: "a b c d"},
+				Prediction: predict.Prediction{Answer: answer},
+				Answered:   true,
+				Loss:       loss,
+				Tokens:     1,
+			})
+		}
+		return r
+	}
+
+	for answer, want := range map[string]metrics.Standing{"a b c": metrics.Better, "a": ""} {
+		r := answering(answer, 2)
+		r.Untuned = answering("a b", 3)
+		if h, _ := r.Headline(metrics.Named(metrics.RougeL)); h.Standing != want {
+			t.Errorf("%s is called %q, want %q", h, h.Standing, want)
+		}
+	}
+}
+
 // Each label that occurs or is predicted counts in the macro F1, as in scikit-learn and seqeval.
 func TestUnknownLabelsAreMistakes(t *testing.T) {
 	labelSets := measuredBy(tasks.MultiLabel, []string{"x", "y"}, 2, func(i int) (schema.Example, []float64) {

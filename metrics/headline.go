@@ -18,9 +18,12 @@ type Headline struct {
 	Groups   int       `json:"groups,omitempty"` // the number of sets of correlated examples; 0 if all are independent
 	Seeds    []float64 `json:"seeds,omitempty"`  // the score for each seed, if Value is their mean
 
-	Baseline      string   `json:"baseline,omitempty"` // a description such as `always answering "yes"`; "" without a baseline
-	BaselineValue float64  `json:"baseline_value"`
-	Standing      Standing `json:"standing,omitempty"` // Better, Unclear, NoBetter or FarWorse than the baseline
+	Baseline      string  `json:"baseline,omitempty"` // a description such as `always answering "yes"`; "" without a baseline
+	BaselineValue float64 `json:"baseline_value"`
+
+	// Standing says whether the model has learned anything: Better, Unclear, NoBetter or FarWorse than the baseline.
+	// It is empty if both are perfect, or if the model is ahead in its loss but behind in Metric.
+	Standing Standing `json:"standing,omitempty"`
 }
 
 // Main returns s.Headline. If that is nil, it returns the task's default metric, without an interval or a baseline.
@@ -90,7 +93,7 @@ func (h Headline) examples() string {
 // marks describe a trained model that is not clearly better than its baseline.
 var marks = map[Standing]string{Unclear: "may have learned nothing", NoBetter: "has learned nothing", FarWorse: "has diverged"}
 
-// Mark returns a warning, such as "has learned nothing", or "" if the model is clearly better than its baseline.
+// Mark returns a warning, such as "has learned nothing", or "" if the model has clearly learned something.
 func (h Headline) Mark() string {
 	mark := marks[h.Standing]
 	if mark != "" && h.Seeds != nil {
@@ -129,7 +132,7 @@ func MeanOverSeeds(runs []Headline) Headline {
 		return mean
 	}
 
-	worstLast := []Standing{Better, Unclear, NoBetter, FarWorse}
+	worstLast := []Standing{Better, "", Unclear, NoBetter, FarWorse}
 	mean.Estimate = Estimate{}
 	mean.Right = nil
 
