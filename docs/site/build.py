@@ -50,6 +50,7 @@ def main():
     pages = OUT / "pages"
     shutil.rmtree(pages, ignore_errors=True)
     shutil.copytree(DOCS, pages, ignore=shutil.ignore_patterns("site"))
+    shutil.copy(DOCS / "site" / "tables.css", pages)
     for page in DOCS.rglob("*.md"):
         (pages / page.relative_to(DOCS)).write_text(without_source_links(page))
 
