@@ -48,6 +48,7 @@ type Report struct {
 	Dropped        int // examples longer than sequence_len or max_target_length, and removed
 	Truncated      int // examples truncated to sequence_len or max_target_length
 	LongTargets    int // dropped or truncated examples in which only the target is too long
+	BothTruncated  int // examples whose source and target are both truncated
 	LongestLeftOut int // original length in tokens of the longest example that was dropped or truncated
 
 	Unusable         int    // examples without a token to train on, or refused by the chat template
@@ -239,7 +240,7 @@ func (r Report) limits() string {
 	if r.LongTargets < r.Dropped+r.Truncated {
 		keys = append(keys, fmt.Sprintf("sequence_len %d", r.SequenceLen))
 	}
-	if r.LongTargets > 0 {
+	if r.LongTargets+r.BothTruncated > 0 {
 		keys = append(keys, fmt.Sprintf("max_target_length %d", cmp.Or(r.MaxTargetLength, r.SequenceLen)))
 	}
 	return strings.Join(keys, " or ")

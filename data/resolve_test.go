@@ -307,6 +307,11 @@ func TestSourcesAndTargets(t *testing.T) {
 		t.Errorf("report %+v", report)
 	}
 
+	_, report, err = tokenize(t, tok, spec, pair("abcdefgh", "abcdefgh"))
+	if limits := report.limits(); err != nil || !strings.Contains(limits, "sequence_len") || !strings.Contains(limits, "max_target_length") {
+		t.Errorf("the source and the target are truncated, but the report blames %s; error %v", limits, err)
+	}
+
 	spec.ExcessLengthStrategy = "error"
 	_, _, err = tokenize(t, tok, spec, pair("a", "bcd"))
 	if err == nil || !strings.Contains(err.Error(), "x.jsonl:7: 4 tokens, more than max_target_length 3") {

@@ -91,6 +91,9 @@ func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
 	if tokenized.onlyTarget {
 		r.LongTargets++
 	}
+	if tokenized.sourceAndTarget {
+		r.BothTruncated++
+	}
 
 	switch tokenized.outcome {
 	case kept:

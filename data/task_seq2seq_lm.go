@@ -48,6 +48,7 @@ func encodeSeq2Seq(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExam
 	}
 
 	out.onlyTarget = sourceOutcome == kept && targetOutcome != kept
+	out.sourceAndTarget = sourceOutcome == truncated && targetOutcome == truncated
 	out.outcome = max(sourceOutcome, targetOutcome)
 	if out.outcome != dropped {
 		out.rows = []shard.Example{{Tokens: tokens, Labels: labels}}

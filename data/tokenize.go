@@ -81,6 +81,7 @@ type tokenizedExample struct {
 	emptyReasoning bool   // the example trains the model to write an empty reasoning block
 
 	onlyTarget                 bool // the target is too long, and the source is not
+	sourceAndTarget            bool // both are truncated
 	splitChat                  bool // the chat template has made several rows of a conversation
 	rowsDropped, rowsTruncated int  // rows of a split conversation that were too long
 }
