@@ -73,13 +73,17 @@ func InDataset(dataset string, err error) error {
 		return err
 	}
 
-	prefix := strings.NewReplacer("[", ".", "]", ".").Replace(dataset)
 	for i, change := range e.Changes {
 		if rest, ok := strings.CutPrefix(change, firstDataset); ok {
-			e.Changes[i] = prefix + rest
+			e.Changes[i] = KeyInDataset(dataset, rest)
 		}
 	}
 	return err
+}
+
+// KeyInDataset returns a key of one dataset as a change names it: "test_datasets.1.output" for "test_datasets[1]" and "output".
+func KeyInDataset(dataset, key string) string {
+	return strings.NewReplacer("[", ".", "]", ".").Replace(dataset) + key
 }
 
 // NotFixable removes the suggested changes of a *Fixable in err's chain, and returns err. Use it for errors in a

@@ -21,6 +21,7 @@ import (
 	"carillon/cluster/client"
 	"carillon/cluster/ssh"
 	"carillon/cluster/wire"
+	"carillon/data"
 	"carillon/data/guess"
 	"carillon/data/records"
 	"carillon/data/schema"
@@ -183,7 +184,7 @@ func findNearby(path string) (nearby string, ok bool) {
 func withCommands(err error, root *cobra.Command, args []string) string {
 	command := append([]string{root.Name()}, args...)
 	if u, ok := errors.AsType[*carillon.UndecidedError](err); ok {
-		return strings.TrimSuffix(err.Error(), u.Error()) + withReadings(u, command)
+		return strings.TrimSuffix(err.Error(), u.Error()) + withReadings(u, laterDataset(err), command)
 	}
 
 	lines := []string{withHint(err)}
@@ -202,14 +203,27 @@ func withCommands(err error, root *cobra.Command, args []string) string {
 	return strings.Join(lines, "\n")
 }
 
+// laterDataset returns the key of the dataset that err is about, such as "test_datasets[0]", or "" for a recipe's first one.
+func laterDataset(err error) string {
+	if e, ok := errors.AsType[*data.DatasetError](err); ok && e.Key != "datasets[0]" {
+		return e.Key
+	}
+	return ""
+}
+
 // withReadings explains that the roles of a dataset's columns are ambiguous. For each possible interpretation, it
-// repeats the failed command with the --type, --input and --output flags that select it.
-func withReadings(u *carillon.UndecidedError, command []string) string {
+// repeats the failed command with the --type, --input and --output flags that select it. These flags would change other
+// datasets too, so a later dataset gets --set.
+func withReadings(u *carillon.UndecidedError, later string, command []string) string {
 	lines := []string{u.Why + ":", guess.Table(u.Columns), "choose one:"}
 	for _, reading := range u.Readings {
 		args := slices.Clone(command)
 		for _, key := range guess.Keys(reading) {
 			flag, value := "--"+key[0], key[1]
+			if later != "" {
+				flag, value = "--set", job.KeyInDataset(later, key[0])+"="+key[1]
+			}
+
 			at := slices.Index(args, flag)
 			alreadyGiven := at >= 0 && slices.Contains(args[at:], value)
 			if !alreadyGiven {
