@@ -238,7 +238,7 @@ func TestBadListsOfLabels(t *testing.T) {
 			name:    "a single -1",
 			dataset: labelColumns,
 			row:     `{"text":"x","a":-1,"b":0}`,
-			want:    `x.jsonl:1: field "a": -1; expected true or false, or 1 or 0`,
+			want:    `x.jsonl:1: field "a": -1; expected true or false, or 1 or 0, because each of several output columns is a label`,
 		},
 		{
 			name:    "an unknown output column",

@@ -207,7 +207,7 @@ func (p *rowParser) parseFlag(i int, value any) bool {
 		case records.Missing(value):
 			p.failMissing("field %q has no value, expected 0 or 1", name)
 		default:
-			p.fail("field %q: %w", name, err)
+			p.fail("field %q: %w, because each of several output columns is a label", name, err)
 		}
 	}
 	return on
