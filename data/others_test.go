@@ -59,6 +59,18 @@ func TestFilesOfOtherPrograms(t *testing.T) {
 			"<|im_start|>user\n⟦2+2?<|im_end|>⟧\n<|im_start|>assistant\nFour.<|im_end|>\n",
 		},
 		{
+			"roles", "qwen2", "x.jsonl", talk(ask, `{"role":"system","content":"Four."}`),
+			job.Dataset{Roles: map[string][]string{"assistant": {"agent", "system"}}}, asked + "⟦Four.<|im_end|>⟧\n",
+		},
+		{
+			"an unknown role", "qwen2", "x.jsonl", talk(ask, `{"role":"agent","content":"Four."}`), job.Dataset{},
+			"a dataset's key roles adds other names",
+		},
+		{
+			"roles without a conversation", "qwen2", "x.jsonl", `{"text":"Red?"}`,
+			job.Dataset{Roles: map[string][]string{"user": {"a"}}}, "roles: only conversations have roles",
+		},
+		{
 			"an unknown mark", "qwen2", "x.jsonl", talk(ask, five+`,"is_label":0}`), job.Dataset{},
 			`field "is_label": it may say what to train on`,
 		},

@@ -23,6 +23,26 @@ var Roles = map[string]string{
 // IsCallRole reports whether the content of a message with this role is a tool call, as in the files of LLaMA-Factory and ms-swift.
 func IsCallRole(name string) bool { return name == "function_call" || name == "tool_call" }
 
+// RolesByName returns the chat role for each name in d.Roles. It fails if a key is not a role of chat templates, or if a
+// name has two roles.
+func (d Dataset) RolesByName() (map[string]string, error) {
+	byName := map[string]string{}
+	for _, role := range slices.Sorted(maps.Keys(d.Roles)) {
+		isChatRole := role != "" && Roles[role] == role // as opposed to an alias, such as "human"
+		if !isChatRole {
+			return nil, fmt.Errorf("%q; expected system, user, assistant or tool, as in {assistant: [agent]}", role)
+		}
+
+		for _, name := range d.Roles[role] {
+			if other, isTaken := byName[name]; isTaken && other != role {
+				return nil, fmt.Errorf("%q is both %s and %s; expected one role for each name", name, other, role)
+			}
+			byName[name] = role
+		}
+	}
+	return byName, nil
+}
+
 // Kwargs are the extra variables of a chat template: a JSON object, or "" for none. Decoding sorts the keys, so that equal
 // variables compare equal.
 type Kwargs string

@@ -79,6 +79,9 @@ type Dataset struct {
 	FieldTraining string `json:"message_field_training,omitempty"`
 	// FieldTrainingDetail is the field of a message that lists the spans to include in the loss, in Axolotl's format.
 	FieldTrainingDetail string `json:"message_field_training_detail,omitempty"`
+	// Roles lists a dataset's own names for the roles system, user, assistant and tool, as in `{assistant: [agent, expert]}`.
+	// They take precedence over the usual names.
+	Roles map[string][]string `json:"roles,omitempty"`
 	// RolesToTrain are the roles whose messages contribute to the loss.
 	RolesToTrain []string `json:"roles_to_train,omitempty"`
 	// FieldChosen is the field with the better answer of a preference.

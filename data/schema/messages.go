@@ -3,7 +3,6 @@ package schema
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -118,14 +117,14 @@ func (p *rowParser) message(turn any) (chat.Message, error) {
 	roleField := p.messageField(keyRole)
 	value, ok := records.LookUp(fields, roleField)
 	name, isString := value.(string)
-	role, known := job.Roles[name]
+	role := cmp.Or(p.ownRoles[name], job.Roles[name])
 	switch {
 	case !ok:
 		return chat.Message{}, fmt.Errorf("no field %q; the fields are %s", roleField, listFields(fields, roleField))
 	case !isString:
 		return chat.Message{}, fmt.Errorf("field %q is %s, expected a string", roleField, records.Describe(value))
-	case !known:
-		return chat.Message{}, fmt.Errorf("field %q is %s, expected one of %s", roleField, quoteValue(name), roleNames())
+	case role == "":
+		return chat.Message{}, p.unknownRole(roleField, name)
 	}
 
 	m := chat.Message{Role: role, Fields: p.otherFields(object)}
@@ -223,11 +222,6 @@ func joinParts(name string, parts []any) (string, error) {
 	}
 
 	return b.String(), nil
-}
-
-// roleNames lists the accepted role names, for error messages.
-func roleNames() string {
-	return strings.Join(slices.Sorted(maps.Keys(job.Roles)), ", ")
 }
 
 // ParseConversation parses a JSON object with messages and tools like a training example, but does not require an

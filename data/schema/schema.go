@@ -7,7 +7,6 @@ package schema
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"carillon/data/chat"
@@ -113,10 +112,12 @@ type Schema struct {
 	template  job.Template // the template that combines columns into the input, or ""
 	templated string       // the key of the part that the template fills, or ""
 
-	rolesToTrain []string   // the chat roles to train on; if empty, only the assistant
-	flags        labelFlags // multi_label: the layout of multi-hot labels
-	separator    Separator  // multi_label: the separator between the labels in a cell
-	negatives    []string   // retrieval: the fields that hold negative documents
+	ownRoles     map[string]string // the chat role for each of the dataset's own names, such as "agent": "assistant"
+	rolesToTrain []string          // the chat roles to train on; if empty, only the assistant
+
+	flags     labelFlags // multi_label: the layout of multi-hot labels
+	separator Separator  // multi_label: the separator between the labels in a cell
+	negatives []string   // retrieval: the fields that hold negative documents
 
 	// Classes lists known class names. They are valid labels even if they look like a missing value, such as NA.
 	Classes []string
@@ -193,13 +194,17 @@ func (t datasetType) schema(d job.Dataset, all []records.Record) (s Schema, err 
 	}
 	s.negatives = numberedFields(s.fields[keyNegative], all)
 
+	if s.ownRoles, err = s.rolesByName(d); err != nil {
+		return s, err
+	}
+
 	s.rolesToTrain, err = s.chatRoles(d.RolesToTrain)
 	return s, err
 }
 
-// Dataset returns dataset settings that name the schema's type and all its fields. Only RolesToTrain is copied from d.
+// Dataset returns dataset settings that name the schema's type and all its fields. Only the roles are copied from d.
 func (s Schema) Dataset(d job.Dataset) job.Dataset {
-	named := job.Dataset{Type: s.typ, Template: s.template, RolesToTrain: d.RolesToTrain}
+	named := job.Dataset{Type: s.typ, Template: s.template, Roles: d.Roles, RolesToTrain: d.RolesToTrain}
 	for key, field := range fieldsOf(&named) {
 		*field = s.fields[key]
 	}
@@ -218,22 +223,6 @@ func (s Schema) Dataset(d job.Dataset) job.Dataset {
 		}
 	}
 	return named
-}
-
-// chatRoles maps the names in roles_to_train to chat template roles.
-func (s Schema) chatRoles(names []string) (all []string, err error) {
-	for _, name := range names {
-		role, ok := job.Roles[name]
-		if !ok {
-			return nil, fmt.Errorf("roles_to_train: %q; expected one of %s", name, roleNames())
-		}
-		all = append(all, role)
-	}
-
-	if len(all) > 0 && !slices.Contains([]string{TypeMessages, TypeShareGPT}, s.typ) {
-		return nil, fmt.Errorf("roles_to_train: only conversations have roles, and these records are of type %s", s.typ)
-	}
-	return all, nil
 }
 
 // Example parses a record into an example. All its errors are *records.Error.

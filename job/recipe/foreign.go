@@ -155,7 +155,7 @@ var foreignKeys = []foreignKey{
 		"write the template to a file whose name ends in .jinja, and chat_template: its path",
 	},
 	{different, "datasets.chat_template", "write it at the top level"},
-	{different, "default_system default_system_message", "write the system message into the data"},
+	{different, "default_system default_system_message system system_prompt", "write the system message into the data"},
 	{different, "max_prompt_length max_packed_sequence_len", "sequence_len is the only limit of an example's length"},
 	{different, "datasets.data_files", "write the files as path, which may have * and ?"},
 	{different, "datasets.revision", "write path: USER/NAME@%s"},
@@ -163,7 +163,7 @@ var foreignKeys = []foreignKey{
 	{different, "datasets.shards datasets.shards_idx datasets.train_on_split", "write split, such as train[:10%]"},
 	{
 		unsupported,
-		"streaming streaming_* buffer_size curriculum_sampling min_sample_len datasets.drop_system_message datasets.roles " +
+		"streaming streaming_* buffer_size curriculum_sampling min_sample_len datasets.drop_system_message " +
 			"datasets.field_thinking datasets.template_thinking_key datasets.field_tools",
 		"Carillon lacks this option for data",
 	},

@@ -93,6 +93,7 @@ func datasetKeys() []key {
 		{name: "datasets.message_field_content", doc: "content or value", remote: anyValue},
 		{name: "datasets.message_field_training", remote: anyValue},
 		{name: "datasets.message_field_training_detail", doc: "train_detail or training_detail", remote: anyValue},
+		{name: "datasets.roles", doc: "the usual names, such as human and gpt", checkEntry: ofEntry(checkRoles), remote: anyValue},
 		{name: "datasets.roles_to_train", doc: "assistant", remote: anyValue},
 		{name: "datasets.field_chosen", doc: "chosen", remote: anyValue},
 		{name: "datasets.field_rejected", doc: "rejected", remote: anyValue},
@@ -110,4 +111,11 @@ func checkTemplate(d job.Dataset) string {
 	columns := d.Template.Columns()
 	isSame := slices.Equal(slices.Sorted(slices.Values(columns)), slices.Sorted(slices.Values(d.Input)))
 	return when(d.Input != nil && !isSame, "it has the columns %q, and input has %q; expected the same, or no input", columns, d.Input)
+}
+
+func checkRoles(d job.Dataset) string {
+	if _, err := d.RolesByName(); err != nil {
+		return err.Error()
+	}
+	return ""
 }

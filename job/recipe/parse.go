@@ -225,8 +225,11 @@ func (p *parser) readEntry(v reflect.Value, name string, n *yaml.Node) {
 func (p *parser) readMap(v reflect.Value, name string, n *yaml.Node) {
 	if n.Kind != yaml.MappingNode {
 		expected := "names with numbers, such as {q_proj: 16}"
-		if v.Type().Elem().Kind() == reflect.String {
+		switch v.Type().Elem().Kind() {
+		case reflect.String:
 			expected = "names with texts, such as {query: TEXT}"
+		case reflect.Slice:
+			expected = "names with lists, such as {assistant: [agent]}"
 		}
 		p.fail(n.Line, name, fmt.Errorf("%s%s; expected %s", keyPrefix(name), describeNode(n), expected))
 		return

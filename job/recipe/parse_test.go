@@ -337,6 +337,9 @@ func TestParseRefuses(t *testing.T) {
 			"drop is not supported with task_type token_cls; this task never truncates",
 		},
 		{small + "on_bad_row: ignore\n", `on_bad_row: "ignore" is unknown; expected error or skip`},
+		{small + "test_datasets: [{path: x, roles: [agent]}]\n", "expected names with lists, such as {assistant: [agent]}"},
+		{small + "test_datasets: [{path: x, roles: {agent: assistant}}]\n", `roles: "agent"; expected system, user, assistant or tool`},
+		{small + "test_datasets: [{path: x, roles: {user: a, assistant: a}}]\n", `roles: "a" is both assistant and user`},
 		{small + "test_datasets: [{type: alpaca}]\n", "test_datasets[0].path: missing"},
 		{small + "test_datasets: [{path: x, pth: y}]\n", `r.yaml:4: unknown key "datasets.pth"`},
 		{
