@@ -74,11 +74,19 @@ func (t *table) outputDoubts(given, resolved job.Dataset, inputs columns, output
 	return warnings
 }
 
-// promptDoubts warns if the prompts in training would differ from those in a chat.
+// promptDoubts warns if the prompts in training would differ from those in a chat, or would not show where the answer starts.
 func (t *table) promptDoubts(resolved job.Dataset) (warnings []string) {
 	if resolved.Type == schema.TypeAlpaca && t.Base == tasks.ChatModel {
 		warnings = append(warnings, fmt.Sprintf("type %s trains in Alpaca's prompt, but a chat with this model uses its chat template; "+
 			"to train in that, set type: %s", schema.TypeAlpaca, schema.TypeInstruction))
+	}
+
+	betterType := map[tasks.Base]string{tasks.Decoder: schema.TypePromptCompletion, tasks.ChatModel: schema.TypeInstruction}[t.Base]
+	if resolved.Type == schema.TypeSeq2Seq && resolved.Template == "" && betterType != "" {
+		s, _ := schema.New(resolved, t.records) // Read has checked that the type fits.
+		named := s.Dataset(resolved)
+		warnings = append(warnings, fmt.Sprintf("with type %s, a decoder cannot see where a source ends and its target begins; "+
+			"set type: %s, input: %s and output: %s", schema.TypeSeq2Seq, betterType, strings.Join(named.Input, ","), named.Output))
 	}
 
 	combinesInputs := resolved.Type == schema.TypeInstruction && len(resolved.Input) > 1

@@ -256,10 +256,11 @@ func (t *table) forBase(typ string) string {
 	return typ
 }
 
-// completionsForBase turns plain-text prompts and completions into instructions if the base model is a chat model, so that
-// they go through its chat template. It returns any other dataset unchanged.
+// completionsForBase turns plain-text prompts and completions, or sources and targets, into instructions if the base model
+// is a chat model, so that they go through its chat template. It returns any other dataset unchanged.
 func (t *table) completionsForBase(d job.Dataset) job.Dataset {
-	if d.Type != schema.TypePromptCompletion || t.Base != tasks.ChatModel {
+	isPair := d.Type == schema.TypePromptCompletion || d.Type == schema.TypeSeq2Seq
+	if !isPair || t.Base != tasks.ChatModel {
 		return d
 	}
 

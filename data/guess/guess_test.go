@@ -349,3 +349,32 @@ func columnsOf(all []records.Record) columns {
 	list, _ := profile(all)
 	return list
 }
+
+func TestADecoderSeesWhereASourceEnds(t *testing.T) {
+	all := madeUp(t, "source:long target:long", 60, 1)
+	advised := func(typ string) job.Dataset { return job.Dataset{Type: typ, Input: []string{"source"}, Output: "target"} }
+
+	for _, tt := range []struct {
+		d             job.Dataset
+		base          tasks.Base
+		want, warning string
+	}{
+		{job.Dataset{}, tasks.EncoderDecoder, schema.TypeSeq2Seq, ""},
+		{job.Dataset{}, tasks.ChatModel, schema.TypeInstruction, ""},
+		{job.Dataset{}, tasks.Decoder, schema.TypeSeq2Seq, "set type: prompt_completion, input: source and output: target"},
+		{job.Dataset{Type: schema.TypeSeq2Seq}, tasks.ChatModel, schema.TypeSeq2Seq, "set type: instruction, input: source and"},
+		{advised(schema.TypeInstruction), tasks.ChatModel, schema.TypeInstruction, ""},
+		{advised(schema.TypePromptCompletion), tasks.Decoder, schema.TypePromptCompletion, ""},
+	} {
+		r, err := Read(tt.d, all, Options{Base: tt.base})
+		warnings := strings.Join(r.Warnings, "\n")
+		warnsAsWanted := strings.Contains(warnings, tt.warning) && (warnings == "") == (tt.warning == "")
+		if err != nil || r.Dataset.Type != tt.want || !warnsAsWanted {
+			t.Errorf("%+v: type %s, warnings %q, error %v", tt, r.Dataset.Type, warnings, err)
+		}
+
+		if tt.want == schema.TypePromptCompletion && !strings.HasSuffix(string(r.Dataset.Template), "target:") {
+			t.Errorf("the template %q does not announce the target", r.Dataset.Template)
+		}
+	}
+}
