@@ -5,6 +5,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -83,6 +84,25 @@ func TestRecordsWithOnePromptShareAnAnswer(t *testing.T) {
 	r := must(eval.EvaluateData(t.Context(), m, d, eval.Options{Answers: eval.AllAnswers, MaxNewTokens: 2}))
 	if s := r.Scores(); s.Examples != 3 || s.Answers != 2 || s.CutAnswers != 2 || len(r.Answered()[0]) != 2 || s.CopyInput == nil {
 		t.Errorf("%+v", s)
+	}
+}
+
+func TestAnsweringReportsItsProgress(t *testing.T) {
+	var done []int
+	reporting := env
+	reporting.OnEvent = func(event run.Event) {
+		if p, ok := event.(run.Progress); ok && p.What == "answering" {
+			done = append(done, p.Done)
+		}
+	}
+
+	m := must(predict.Open(t.Context(), reporting, open(t).Dir))
+	defer m.Close()
+
+	d := must(eval.ReadFile(t.Context(), m, job.Dataset{Path: file(t, "x.csv", "prompt,completion\nbell,rings\ndog,barks\n")}))
+	must(eval.EvaluateData(t.Context(), m, d, eval.Options{Answers: eval.AllAnswers, MaxNewTokens: 2}))
+	if !slices.Equal(done, []int{0, 1, 2}) {
+		t.Errorf("the progress is %v, want 0, 1 and 2 answers", done)
 	}
 }
 

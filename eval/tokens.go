@@ -109,6 +109,15 @@ func evaluateAnswers(ctx context.Context, m *predict.Model, r *Result, o Options
 		config.DefaultLength = max(config.DefaultLength, len(m.Network.Tokenizer().Encode(reference, nil))+1)
 	}
 
+	// Answers are generated in batches, so the progress counts those that have begun.
+	begun := map[int]bool{}
+	config.OnText = func(request int, _ string) {
+		if !begun[request] {
+			begun[request] = true
+			m.Env().Progress("answering", len(begun), len(requests))
+		}
+	}
+
 	m.Env().Progress("answering", 0, len(requests))
 	predictions, err := m.Generator().Answer(ctx, requests, config)
 	if bad, ok := errors.AsType[*infer.PromptError](err); ok {
