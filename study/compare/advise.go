@@ -137,10 +137,10 @@ func (t Table) drawbacks(choice Row) (text string) {
 		return text
 	}
 
-	text += " It cannot be merged, so vLLM, llama.cpp and Ollama cannot run it."
+	text += " It cannot be merged into its base model, which vLLM, llama.cpp and Ollama would need."
 	ranked := t.bestOfEachMethod()
 	if i := slices.IndexFunc(ranked, func(r Row) bool { return r.Merges }); i >= 0 {
-		text += fmt.Sprintf(" For those take %s (%.4f).", ranked[i].Method, ranked[i].Quality)
+		text += fmt.Sprintf(" For a merged model take %s (%.4f).", ranked[i].Method, ranked[i].Quality)
 	}
 	return text
 }
