@@ -63,8 +63,18 @@ func TestFilesOfOtherPrograms(t *testing.T) {
 			job.Dataset{Roles: map[string][]string{"assistant": {"agent", "system"}}}, asked + "⟦Four.<|im_end|>⟧\n",
 		},
 		{
+			"an own name in roles_to_train", "qwen2", "x.jsonl", talk(`{"role":"client","content":"2+2?"}`, answer),
+			job.Dataset{Roles: map[string][]string{"user": {"client"}}, RolesToTrain: []string{"client"}},
+			"<|im_start|>user\n⟦2+2?<|im_end|>⟧\n<|im_start|>assistant\nFour.<|im_end|>\n",
+		},
+		{
+			"roles in a prompt and its completion", "qwen2", "x.jsonl",
+			`{"prompt":[` + ask + `],"completion":[{"role":"agent","content":"Four."}]}`,
+			job.Dataset{Roles: map[string][]string{"assistant": {"agent"}}}, asked + "⟦Four.<|im_end|>⟧\n",
+		},
+		{
 			"an unknown role", "qwen2", "x.jsonl", talk(ask, `{"role":"agent","content":"Four."}`), job.Dataset{},
-			"a dataset's key roles adds other names",
+			"to add names, set the dataset's roles",
 		},
 		{
 			"roles without a conversation", "qwen2", "x.jsonl", `{"text":"Red?"}`,

@@ -154,7 +154,8 @@ func (c *Corpus) checkUnusedKeys(keys job.Tokenization, encoderDecoder bool) err
 	case keys.MaskHistory && !hasChats:
 		return errors.New("mask_history: true; only conversations (type messages or sharegpt) have a history, and the data has none")
 	case keys.SourcePrefix != "" && !hasSources:
-		return fmt.Errorf("source_prefix: %q; only sources (type seq2seq) use it, and the data has none", keys.SourcePrefix)
+		return fmt.Errorf("source_prefix: %q; only data of type seq2seq uses it: remove it, or write it into the dataset's template",
+			keys.SourcePrefix)
 	}
 	return nil
 }

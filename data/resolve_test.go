@@ -169,7 +169,7 @@ func TestResolveRefuses(t *testing.T) {
 		}, false, "mask_history: true; only conversations"},
 		{
 			[]schema.Example{completion("a", "b")}, job.Spec{Tokenization: job.Tokenization{SourcePrefix: "sum: "}}, false,
-			`source_prefix: "sum: "; only sources (type seq2seq) use it, and the data has none`,
+			`source_prefix: "sum: "; only data of type seq2seq uses it: remove it, or write it into the dataset's template`,
 		},
 		{labeled("a", "b"), job.Spec{
 			Tokenization: job.Tokenization{TrainOnInputs: true},

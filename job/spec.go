@@ -375,7 +375,7 @@ type Saving struct {
 // Placement says on which machines the job runs.
 type Placement struct {
 	// Nodes is the number of nodes that training waits for before it starts. A cluster ignores it, and uses up to MaxNodes.
-	// The recipe that such a run saves has the most nodes that the job could use.
+	// In the saved recipe of a cluster's run, it is the largest number of nodes that the job can use.
 	Nodes int `json:"nodes"`
 	// MinNodes is the minimum number of nodes. With fewer, the job saves a checkpoint and waits. Once this many are ready,
 	// the job waits up to five minutes for nodes that are still preparing, and then starts. `carillon launch` also waits

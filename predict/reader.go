@@ -98,6 +98,12 @@ func (r Reader) inputsOf(d job.Dataset) (job.Dataset, error) {
 		d.Type = schema.TypeTokenCls
 	}
 
+	if like := r.Input.Dataset; like != nil {
+		d.FieldRole = like.FieldRole
+		d.FieldContent = like.FieldContent
+		d.Roles = like.Roles
+	}
+
 	trained := r.Input.Columns()
 	switch {
 	case d.Template != "" || len(trained) == 0:

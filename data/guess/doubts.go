@@ -81,12 +81,12 @@ func (t *table) promptDoubts(resolved job.Dataset) (warnings []string) {
 			"to train in that, set type: %s", schema.TypeAlpaca, schema.TypeInstruction))
 	}
 
-	betterType := map[tasks.Base]string{tasks.Decoder: schema.TypePromptCompletion, tasks.ChatModel: schema.TypeInstruction}[t.Base]
-	if resolved.Type == schema.TypeSeq2Seq && resolved.Template == "" && betterType != "" {
+	isDecoder := t.Base == tasks.Decoder || t.Base == tasks.ChatModel
+	if isDecoder && resolved.Type == schema.TypeSeq2Seq && resolved.Template == "" {
 		s, _ := schema.New(resolved, t.records) // Read has checked that the type fits.
 		named := s.Dataset(resolved)
 		warnings = append(warnings, fmt.Sprintf("with type %s, a decoder cannot see where a source ends and its target begins; "+
-			"set type: %s, input: %s and output: %s", schema.TypeSeq2Seq, betterType, strings.Join(named.Input, ","), named.Output))
+			"set type: %s, input: %s and output: %s", schema.TypeSeq2Seq, generativeType[t.Base], strings.Join(named.Input, ","), named.Output))
 	}
 
 	combinesInputs := resolved.Type == schema.TypeInstruction && len(resolved.Input) > 1

@@ -352,7 +352,9 @@ func columnsOf(all []records.Record) columns {
 
 func TestADecoderSeesWhereASourceEnds(t *testing.T) {
 	all := madeUp(t, "source:long target:long", 60, 1)
-	advised := func(typ string) job.Dataset { return job.Dataset{Type: typ, Input: []string{"source"}, Output: "target"} }
+	advised := func(typ string) job.Dataset {
+		return job.Dataset{Type: typ, Input: []string{"source"}, Output: "target"}
+	}
 
 	for _, tt := range []struct {
 		d             job.Dataset

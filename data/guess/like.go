@@ -43,7 +43,9 @@ func (t *table) completeLike(d job.Dataset) (_ job.Dataset, guessed bool, err er
 	}
 
 	// The columns may just have different names. Try the training settings again with the guessed columns.
-	renamed := job.Dataset{Input: inputs, Output: inferred.Output}.InFileOf(d)
+	renamed := d
+	renamed.Input = inputs
+	renamed.Output = inferred.Output
 	if adapted, ok := t.adaptTrainingSettings(renamed); ok {
 		return adapted, true, nil
 	}
@@ -73,12 +75,13 @@ func (t *table) adaptTrainingSettings(d job.Dataset) (adapted job.Dataset, ok bo
 		}
 
 		inputs = job.InPlaceOf(trained, inputs)
-		adapted = job.Dataset{
-			Type:     t.Like.Type,
-			Input:    inputs,
-			Output:   cmp.Or(d.Output, t.Like.Output),
-			Template: t.Like.Template.Renamed(inputs),
-		}.InFileOf(d)
+
+		// The other settings of d, such as its roles, stay as they are.
+		adapted = d
+		adapted.Type = t.Like.Type
+		adapted.Input = inputs
+		adapted.Output = cmp.Or(d.Output, t.Like.Output)
+		adapted.Template = t.Like.Template.Renamed(inputs)
 	}
 
 	// The model was trained without a template, but these columns might get an automatic one when the settings are

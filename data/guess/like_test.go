@@ -6,9 +6,27 @@ import (
 	"reflect"
 	"testing"
 
+	"carillon/data/ordered"
+	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/job"
 )
+
+func TestTestDataKeepsItsOwnRoles(t *testing.T) {
+	turn := func(role string) ordered.Object {
+		return ordered.Object{{Key: "role", Value: role}, {Key: "content", Value: "a"}}
+	}
+	all := []records.Record{{Fields: map[string]any{"messages": []any{turn("user"), turn("agent")}}}}
+	own := job.Dataset{Roles: map[string][]string{"assistant": {"agent"}}}
+
+	r, err := Read(own, all, Options{Like: &job.Dataset{Type: schema.TypeMessages}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if x, err := r.Schema.Example(all[0]); err != nil || x.Messages[1].Role != "assistant" {
+		t.Errorf("messages %v, error %v", x.Messages, err)
+	}
+}
 
 // Test data is read like the training data, and a resumed job reads it by the keys that this gave.
 func TestSavedKeysReadRecordsInTheSameWay(t *testing.T) {

@@ -117,7 +117,7 @@ func (p *rowParser) message(turn any) (chat.Message, error) {
 	roleField := p.messageField(keyRole)
 	value, ok := records.LookUp(fields, roleField)
 	name, isString := value.(string)
-	role := cmp.Or(p.ownRoles[name], job.Roles[name])
+	role := p.roleOf(name)
 	switch {
 	case !ok:
 		return chat.Message{}, fmt.Errorf("no field %q; the fields are %s", roleField, listFields(fields, roleField))

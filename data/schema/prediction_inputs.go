@@ -78,11 +78,14 @@ func ReadRecords(ctx context.Context, client hub.Client, d job.Dataset) ([]recor
 type InputParser struct {
 	schema     Schema
 	takesWords bool // a text may be a list of words
+
+	// speakers reads messages whose fields and roles have the names of the model's training data.
+	speakers Schema
 }
 
 // NewInputParser returns a parser for records that have the same fields as rows. d.Input and d.Template select the
 // text. If neither is set, the parser uses the only field, or a field with a usual name. With type token_cls, the
-// text may be a list of words.
+// text may be a list of words. Messages that have the field d.FieldRole are read with d.FieldContent and d.Roles.
 func NewInputParser(rows []records.Record, d job.Dataset) (*InputParser, error) {
 	d = withoutNoTemplate(d)
 	d.Input = d.InputColumns()
@@ -94,7 +97,16 @@ func NewInputParser(rows []records.Record, d job.Dataset) (*InputParser, error) 
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w %w", d.Path, ErrNoText, err)
 	}
-	return &InputParser{schema: s, takesWords: d.Type == TypeTokenCls}, nil
+
+	speakers := s
+	speakers.fields = maps.Clone(s.fields)
+	speakers.fields[keyRole] = cmp.Or(d.FieldRole, "role")
+	speakers.fields[keyContent] = d.FieldContent
+	if speakers.ownRoles, err = d.RolesByName(); err != nil {
+		return nil, fmt.Errorf("roles: %w", err)
+	}
+
+	return &InputParser{schema: s, takesWords: d.Type == TypeTokenCls, speakers: speakers}, nil
 }
 
 // Input returns the input of a record. If the record has no usable text, the input's Problem says why.
@@ -108,6 +120,11 @@ func (p *InputParser) Input(r records.Record) Input {
 		in.Words = row.words()
 		in.Text = strings.Join(in.Words, " ")
 	case isList && p.schema.template == "" && isMessageList(row.value(keyText)):
+		first, _ := items[0].(ordered.Object)
+		if _, ok := records.LookUp(first.Map(), p.speakers.fields[keyRole]); ok {
+			row.Schema = p.speakers
+		}
+
 		in.Conversation = row.conversationToAnswer(items)
 		in.filled = true
 		if n := len(in.Conversation.Messages); n > 0 {
