@@ -117,6 +117,7 @@ func evaluateAnswers(ctx context.Context, m *predict.Model, r *Result, o Options
 			m.Env().Progress("answering", len(begun), len(requests))
 		}
 	}
+	config.OnReasoning = config.OnText
 
 	m.Env().Progress("answering", 0, len(requests))
 	predictions, err := m.Generator().Answer(ctx, requests, config)
