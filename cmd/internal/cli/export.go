@@ -36,9 +36,9 @@ The formats are:
   gguf    the same, with a file for llama.cpp and a Modelfile for Ollama
 
 Merged weights keep the base model's type. Rounding to bfloat16 can undo much of a short run;
---dtype float32 keeps all of it. With gguf they are float32, and the GGUF file is made from them.
-An adapter that was trained on a quantized base is merged into the quantized values, and stored
-as floats.
+--dtype float32 keeps all of it. With gguf, the merged weights are float32, and the GGUF file is
+made from them. An adapter that was trained on a quantized base is merged into the quantized
+values, and stored as floats.
 
 --scale 0.5 writes the model halfway between the base model and the result, which has forgotten
 less and learned less. A new head stays as it was trained.` + aboutModels,
