@@ -87,6 +87,7 @@ JOBS = {
     "lora-32": Job(sentences, 4000, dict(SMALL_DECODER, method="lora", batch_size=32)),
     "full": Job(phrases, 64000, dict(TINY_DECODER, method="full")),
     "full-128": Job(phrases, 64000, dict(TINY_DECODER, method="full", batch_size=128)),
+    "classifier": Job(phrasebank, 300, dict(base_model=tasks.MINILM, method="lora")),
     "gpu-classifier": Job(phrasebank, 300, dict(base_model=tasks.MINILM, method="lora"), "fakegpu"),
     "gpu-chats": Job(chats, 50, CHAT_MODEL, "fakegpu"),
     "gpu-dpo": Job(preferences, 96, dict(CHAT_MODEL, task_type="dpo", val_set_size=0), "fakegpu"),
@@ -106,7 +107,8 @@ COMPARISONS = {
     "batch-lora": Comparison("lora", dict(batch_size=8, lanes=1)),  # More lanes would only be slower.
     "rate-lora": Comparison("lora-32", dict(learning_rate=7.5e-4)),
     "batch-full": Comparison("full", dict(batch_size=32)),
-    "compression": Comparison("full-128", dict(compression="q32"), share_of_gain=0.01),
+    "q8-full": Comparison("full-128", dict(compression="q32"), share_of_gain=0.01),
+    "q8-classifier": Comparison("classifier", dict(compression="q32")),
     "bf16-classifier": Comparison("gpu-classifier", dict(bf16=False)),
     "bf16-chats": Comparison("gpu-chats", dict(bf16=False)),
     "bf16-dpo": Comparison("gpu-dpo", dict(bf16=False)),
@@ -209,9 +211,10 @@ def main():
     parser.add_argument("--seeds", nargs="+", type=int, default=[1, 2, 3])
     args = parser.parse_args()
 
-    if not (args.out / "distilgpt2/config.json").exists():
+    bases = {JOBS[COMPARISONS[name].job].keys["base_model"] for name in args.rows}
+    if SMALL_DECODER["base_model"] in bases and not (args.out / "distilgpt2/config.json").exists():
         write_small_decoder(args.data, args.out / "distilgpt2")
-    if not (args.out / "tiny/run/model").exists():
+    if TINY_DECODER["base_model"] in bases and not (args.out / "tiny/run/model").exists():
         pretrain_tiny_decoder(args, args.out / "tiny")
 
     print("| test loss | default | alternative | difference | allowed |\n" + "|---" * 5 + "|")
