@@ -308,7 +308,8 @@ func TestSourcesAndTargets(t *testing.T) {
 	}
 
 	_, report, err = tokenize(t, tok, spec, pair("abcdefgh", "abcdefgh"))
-	if limits := report.limits(); err != nil || !strings.Contains(limits, "sequence_len") || !strings.Contains(limits, "max_target_length") {
+	limits := report.limits()
+	if err != nil || !strings.Contains(limits, "sequence_len") || !strings.Contains(limits, "max_target_length") {
 		t.Errorf("the source and the target are truncated, but the report blames %s; error %v", limits, err)
 	}
 

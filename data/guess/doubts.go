@@ -85,8 +85,9 @@ func (t *table) promptDoubts(resolved job.Dataset) (warnings []string) {
 	if isDecoder && resolved.Type == schema.TypeSeq2Seq && resolved.Template == "" {
 		s, _ := schema.New(resolved, t.records) // Read has checked that the type fits.
 		named := s.Dataset(resolved)
+		inputs := strings.Join(named.Input, ",")
 		warnings = append(warnings, fmt.Sprintf("with type %s, a decoder cannot see where a source ends and its target begins; "+
-			"set type: %s, input: %s and output: %s", schema.TypeSeq2Seq, generativeType[t.Base], strings.Join(named.Input, ","), named.Output))
+			"set type: %s, input: %s and output: %s", schema.TypeSeq2Seq, generativeType[t.Base], inputs, named.Output))
 	}
 
 	combinesInputs := resolved.Type == schema.TypeInstruction && len(resolved.Input) > 1

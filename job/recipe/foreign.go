@@ -155,7 +155,10 @@ var foreignKeys = []foreignKey{
 		"write the template to a file whose name ends in .jinja, and chat_template: its path",
 	},
 	{different, "datasets.chat_template", "write it at the top level"},
-	{different, "default_system default_system_message system system_prompt", "write the system message into the data, as a column named system"},
+	{
+		different, "default_system default_system_message system system_prompt",
+		"write the system message into the data, as a column named system",
+	},
 	{different, "max_prompt_length max_packed_sequence_len", "sequence_len is the only limit of an example's length"},
 	{different, "datasets.data_files", "write the files as path, which may have * and ?"},
 	{different, "datasets.revision", "write path: USER/NAME@%s"},
