@@ -3,6 +3,7 @@ package carillon
 import (
 	"carillon/allreduce"
 	"carillon/cluster/leader"
+	"carillon/data"
 	"carillon/data/chat"
 	"carillon/data/guess"
 	"carillon/eval"
@@ -106,6 +107,8 @@ const AllAnswers = eval.AllAnswers
 type (
 	// InputError says that a recipe, data or a model is wrong or missing.
 	InputError = job.InputError
+	// DatasetError says which of a recipe's datasets cannot be read, and wraps the cause.
+	DatasetError = data.DatasetError
 	// UndecidedError says that the roles of a table's columns are ambiguous, and lists the ways to read the table.
 	UndecidedError = guess.Undecided
 	// PromptError says which prompt cannot be answered, and why.

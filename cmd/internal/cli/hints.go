@@ -21,7 +21,6 @@ import (
 	"carillon/cluster/client"
 	"carillon/cluster/ssh"
 	"carillon/cluster/wire"
-	"carillon/data"
 	"carillon/data/guess"
 	"carillon/data/records"
 	"carillon/data/schema"
@@ -205,7 +204,7 @@ func withCommands(err error, root *cobra.Command, args []string) string {
 
 // laterDataset returns the key of the dataset that err is about, such as "test_datasets[0]", or "" for a recipe's first one.
 func laterDataset(err error) string {
-	if e, ok := errors.AsType[*data.DatasetError](err); ok && e.Key != "datasets[0]" {
+	if e, ok := errors.AsType[*carillon.DatasetError](err); ok && e.Key != "datasets[0]" {
 		return e.Key
 	}
 	return ""
