@@ -11,6 +11,7 @@ import (
 // A command checks the expiry of its own certificate, because the coordinators would only answer "bad certificate".
 func TestOwnCertificateIsChecked(t *testing.T) {
 	a := pkitest.New(t)
+	t.Chdir(t.TempDir()) // The coordinator locks its directory before it fails.
 
 	// Each command has a further mistake, which ends it after the check.
 	for owner, args := range map[string]string{
