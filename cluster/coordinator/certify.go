@@ -125,6 +125,9 @@ func (c *Coordinator) revoke(u leader.User, name string) error {
 	}
 
 	if coordinator, ok := strings.CutPrefix(name, string(pki.Coordinator)+"/"); ok {
+		c.membershipMu.Lock()
+		defer c.membershipMu.Unlock()
+
 		err := c.asLeader(func() error { return c.checkMajority(c.ledger.Voters(), coordinator) })
 		if err != nil {
 			return fmt.Errorf("%s is not revoked: %w", name, err)

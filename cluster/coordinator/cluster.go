@@ -338,6 +338,9 @@ func (c *Coordinator) addNonvoter(payload []byte) ([]byte, error) {
 		return nil, err
 	}
 
+	c.membershipMu.Lock()
+	defer c.membershipMu.Unlock()
+
 	err := c.asLeader(func() error {
 		for _, old := range c.ledger.Servers() {
 			hasSameName := job.NodeID(old.ID).Name() == job.NodeID(p.ID).Name()
@@ -363,6 +366,9 @@ func (c *Coordinator) addVoter(payload []byte) ([]byte, error) {
 	if err := json.Unmarshal(payload, &p); err != nil {
 		return nil, err
 	}
+
+	c.membershipMu.Lock()
+	defer c.membershipMu.Unlock()
 
 	err := c.asLeader(func() error {
 		if !slices.ContainsFunc(c.ledger.Servers(), func(s ledger.Peer) bool { return s.ID == p.ID }) {

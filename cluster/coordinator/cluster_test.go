@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -147,6 +148,48 @@ func TestARemovedFollowerEnds(t *testing.T) {
 		t.Errorf("a coordinator that does not exist: %v", err)
 	}
 	checkRemoval(t, c, victim)
+}
+
+// A coordinator asks for its vote whenever it knows no leader. Such a request must not undo its removal.
+func TestAPromotionDoesNotUndoARemoval(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, nil, "c1", "c2", "c3")
+	for _, m := range c.members {
+		testtool.Until(t, "that "+m.cfg.ID+" votes", m.coordinator().votes)
+	}
+
+	victim := "c1"
+	if c.cluster().Leader == "c1" {
+		victim = "c2"
+	}
+	follower := c.members[victim].coordinator()
+	peer := follower.self()
+
+	// Several requests are in flight all the time.
+	ctx, cancel := context.WithCancel(t.Context())
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	defer cancel()
+	for range 4 {
+		requests.Go(func() {
+			for ctx.Err() == nil {
+				_, _ = follower.requestPeer(ctx, c.user, verbAddVoter, peer)
+			}
+		})
+	}
+
+	for range 20 {
+		if err := c.request(api.VerbRemove, peer.ID, nil); err != nil {
+			t.Fatal(err)
+		}
+		if answer, err := follower.requestPeer(ctx, c.user, verbAddVoter, peer); string(answer) != removedAnswer {
+			t.Fatalf("after its removal, %s gets the answer %q, %v", victim, answer, err)
+		}
+
+		if _, err := follower.requestPeer(ctx, c.user, verbAddNonvoter, peer); err != nil {
+			t.Fatal(err)
+		}
+	}
 }
 
 // checkRemoval removes one of three coordinators. It must end, and the other two must go on.

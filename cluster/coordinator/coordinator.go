@@ -72,6 +72,10 @@ type Coordinator struct {
 	foreignBackup atomic.Pointer[string]      // a warning that the store has a backup of another ledger, or nil
 	reportsMu     sync.Mutex                  // guards reports
 	reports       map[string]receivedReport   // what each coordinator last reported about its health, by id
+
+	// membershipMu is held from a check of raft's membership to the end of the change that relies on it. Without it, a
+	// promotion could add a coordinator again that was removed after the check.
+	membershipMu sync.Mutex
 }
 
 // Open starts listening, and joins the Raft cluster. At the first start with Config.Cluster, it waits for its peers.

@@ -153,6 +153,9 @@ func (c *Coordinator) cluster([]byte) ([]byte, error) {
 // request may be a repetition: if a leader removes the coordinator but steps down before it replies, the client
 // asks the next leader again.
 func (c *Coordinator) remove(u leader.User, id string) error {
+	c.membershipMu.Lock()
+	defer c.membershipMu.Unlock()
+
 	return c.asLeader(func() error {
 		all := c.ledger.Servers()
 		if !slices.ContainsFunc(all, func(p ledger.Peer) bool { return p.ID == id }) {
