@@ -31,6 +31,8 @@ const (
 // campaignEarly runs until the ledger is closed. self is this voter's ID.
 func (l *Ledger) campaignEarly(self string) {
 	for ctx := l.stream.ctx; ctx.Err() == nil; wait.Sleep(ctx, campaignInterval, nil) {
+		l.forgetSilentLeader(self)
+
 		turn := slices.IndexFunc(l.earlyCandidates(l.Leader()), func(p Peer) bool { return p.ID == self })
 		if turn < 0 {
 			continue
@@ -43,6 +45,18 @@ func (l *Ledger) campaignEarly(self string) {
 		if l.raft.State() == raft.Follower && l.raft.LastContact().Before(noticed) {
 			l.campaign(self)
 		}
+	}
+}
+
+// forgetSilentLeader does for a candidate what the election timeout does for a follower.
+//
+// If another voter wins the term of an early campaign or a handover, raft 1.8.0 accepts it as the leader, but remains a candidate until
+// its election has timed out. If that leader falls silent before, the candidate names it forever, and so refuses all votes. A candidate
+// that is told to campaign forgets its leader, and still starts its next election with a pre-vote.
+func (l *Ledger) forgetSilentLeader(self string) {
+	isSilent := l.Leader() != "" && time.Since(l.raft.LastContact()) > timeouts.Election
+	if isSilent && l.raft.State() == raft.Candidate {
+		l.campaign(self)
 	}
 }
 

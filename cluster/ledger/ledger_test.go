@@ -280,6 +280,35 @@ func TestACandidateKnowsNoLeader(t *testing.T) {
 	}
 }
 
+// A voter campaigns early, and another wins the same term, sends a heartbeat, and falls silent. If the loser named that leader
+// forever, it would refuse all votes, and would not notice that it was removed.
+func TestACandidateForgetsASilentLeader(t *testing.T) {
+	t.Parallel()
+	ps := peers(t, 3)
+	l, err := Open(Config{ID: ps[0].ID, Peers: ps, Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+
+	l.campaign(ps[0].ID)
+	testtool.Until(t, "the campaign", func() bool { return l.raft.CurrentTerm() > bootstrapTerm })
+
+	// The voter's own transport sends the winner's heartbeat.
+	winner := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(ps[1].ID), Addr: []byte(ps[1].Addr)}
+	heartbeat := &raft.AppendEntriesRequest{RPCHeader: winner, Term: l.raft.CurrentTerm()}
+	var reply raft.AppendEntriesResponse
+	err = l.transport.AppendEntries(raft.ServerID(ps[0].ID), raft.ServerAddress(ps[0].Addr), heartbeat, &reply)
+	if err != nil || !reply.Success {
+		t.Fatalf("the heartbeat was not accepted: %+v, %v", reply, err)
+	}
+
+	testtool.Until(t, "that the voter names no leader", func() bool { return l.Leader() == "" })
+	if term := l.raft.CurrentTerm(); term != heartbeat.Term {
+		t.Errorf("the term rose from %d to %d without a pre-vote", heartbeat.Term, term)
+	}
+}
+
 // A follower's election timeout cannot pass earlier than timeouts.Election after the leader's last message.
 func TestADeadLeaderIsReplacedBeforeTheTimeout(t *testing.T) {
 	t.Parallel()
