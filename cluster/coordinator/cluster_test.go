@@ -150,7 +150,7 @@ func TestARemovedFollowerEnds(t *testing.T) {
 	checkRemoval(t, c, victim)
 }
 
-// A coordinator asks for its vote whenever it knows no leader. Such a request must not undo its removal.
+// A coordinator asks to be promoted whenever it knows no leader. Such a request must not undo its removal.
 func TestAPromotionDoesNotUndoARemoval(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, nil, "c1", "c2", "c3")
@@ -178,6 +178,7 @@ func TestAPromotionDoesNotUndoARemoval(t *testing.T) {
 		})
 	}
 
+	// The victim may notice a removal and end. The other two are a majority without it.
 	for range 20 {
 		if err := c.request(api.VerbRemove, peer.ID, nil); err != nil {
 			t.Fatal(err)

@@ -50,14 +50,19 @@ func (l *Ledger) campaignEarly(self string) {
 
 // forgetSilentLeader does for a candidate what the election timeout does for a follower.
 //
-// If another voter wins the term of an early campaign or a handover, raft 1.8.0 accepts it as the leader, but remains a candidate until
-// its election has timed out. If that leader falls silent before, the candidate names it forever, and so refuses all votes. A candidate
-// that is told to campaign forgets its leader, and still starts its next election with a pre-vote.
+// In raft 1.8.0, a voter that loses the term of an early campaign or a handover follows the winner, but remains a candidate until the
+// first heartbeat after its election timeout. If the winner falls silent before then, the candidate keeps it as its leader forever, and
+// refuses ordinary votes and pre-votes. So it sends itself a heartbeat that names no leader, which raft ignores once the term has risen.
 func (l *Ledger) forgetSilentLeader(self string) {
+	term := l.raft.CurrentTerm()
 	isSilent := l.Leader() != "" && time.Since(l.raft.LastContact()) > timeouts.Election
-	if isSilent && l.raft.State() == raft.Candidate {
-		l.campaign(self)
+	if !isSilent || l.raft.State() != raft.Candidate {
+		return
 	}
+
+	heartbeat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: term}
+	listener := raft.ServerAddress(l.stream.Listener.Addr().String())
+	_ = l.transport.AppendEntries(raft.ServerID(self), listener, heartbeat, &raft.AppendEntriesResponse{}) // The caller tries again.
 }
 
 // earlyCandidates returns the voters that should start an election now, in the order of their turns. It returns none unless this is

@@ -281,7 +281,7 @@ func TestACandidateKnowsNoLeader(t *testing.T) {
 }
 
 // A voter campaigns early, and another wins the same term, sends a heartbeat, and falls silent. If the loser named that leader
-// forever, it would refuse all votes, and would not notice that it was removed.
+// forever, it would refuse ordinary votes, and would not notice that it was removed.
 func TestACandidateForgetsASilentLeader(t *testing.T) {
 	t.Parallel()
 	ps := peers(t, 3)
@@ -291,22 +291,23 @@ func TestACandidateForgetsASilentLeader(t *testing.T) {
 	}
 	defer l.Close()
 
-	l.campaign(ps[0].ID)
-	testtool.Until(t, "the campaign", func() bool { return l.raft.CurrentTerm() > bootstrapTerm })
-
-	// The voter's own transport sends the winner's heartbeat.
+	// The voter's own transport sends the winner's heartbeats.
 	winner := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(ps[1].ID), Addr: []byte(ps[1].Addr)}
-	heartbeat := &raft.AppendEntriesRequest{RPCHeader: winner, Term: l.raft.CurrentTerm()}
-	var reply raft.AppendEntriesResponse
-	err = l.transport.AppendEntries(raft.ServerID(ps[0].ID), raft.ServerAddress(ps[0].Addr), heartbeat, &reply)
-	if err != nil || !reply.Success {
-		t.Fatalf("the heartbeat was not accepted: %+v, %v", reply, err)
+	acceptsHeartbeat := func(term uint64) bool {
+		var reply raft.AppendEntriesResponse
+		heartbeat := &raft.AppendEntriesRequest{RPCHeader: winner, Term: term}
+		return l.transport.AppendEntries(raft.ServerID(ps[0].ID), raft.ServerAddress(ps[0].Addr), heartbeat, &reply) == nil && reply.Success
 	}
 
-	testtool.Until(t, "that the voter names no leader", func() bool { return l.Leader() == "" })
-	if term := l.raft.CurrentTerm(); term != heartbeat.Term {
-		t.Errorf("the term rose from %d to %d without a pre-vote", heartbeat.Term, term)
-	}
+	// Only a follower campaigns, and a heartbeat makes it one. On a slow machine, the election may time out, so this is repeated.
+	testtool.Until(t, "a candidate that has a leader", func() bool {
+		acceptsHeartbeat(l.raft.CurrentTerm())
+		term := l.raft.CurrentTerm()
+		l.campaign(ps[0].ID)
+		return acceptsHeartbeat(term+1) && l.raft.State() == raft.Candidate
+	})
+
+	testtool.Until(t, "that the candidate forgets its leader", func() bool { return l.Leader() == "" })
 }
 
 // A follower's election timeout cannot pass earlier than timeouts.Election after the leader's last message.
