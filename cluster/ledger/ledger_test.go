@@ -247,11 +247,7 @@ func TestCloseEndsTheWaitForRaft(t *testing.T) {
 func TestACandidateKnowsNoLeader(t *testing.T) {
 	t.Parallel()
 	ps := peers(t, 3)
-	l, err := Open(Config{ID: ps[0].ID, Peers: ps, Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
+	l := openAll(t, []Config{{ID: ps[0].ID, Peers: ps, Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}})[0]
 
 	// The voter's own transport sends the old leader's messages.
 	id := raft.ServerID(ps[0].ID)
@@ -285,11 +281,7 @@ func TestACandidateKnowsNoLeader(t *testing.T) {
 func TestACandidateForgetsASilentLeader(t *testing.T) {
 	t.Parallel()
 	ps := peers(t, 3)
-	l, err := Open(Config{ID: ps[0].ID, Peers: ps, Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
+	l := openAll(t, []Config{{ID: ps[0].ID, Peers: ps, Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}})[0]
 
 	// The voter's own transport sends the winner's heartbeats.
 	winner := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(ps[1].ID), Addr: []byte(ps[1].Addr)}
