@@ -50,7 +50,7 @@ func (l *Ledger) campaignEarly(self string) {
 
 // forgetSilentLeader does for a candidate what the election timeout does for a follower.
 //
-// In raft 1.8.0, a voter that loses the term of an early campaign or a handover follows the winner, but remains a candidate until the
+// In raft 1.7.3, a voter that loses the term of an early campaign or a handover follows the winner, but remains a candidate until the
 // first heartbeat after its election timeout. If the winner falls silent before then, the candidate keeps it as its leader forever, and
 // refuses ordinary votes and pre-votes. So it sends itself a heartbeat that names no leader, which raft ignores once the term has risen.
 func (l *Ledger) forgetSilentLeader(self string) {

@@ -200,7 +200,7 @@ func (l *Ledger) open(cfg Config, addr string) (err error) {
 	}
 	l.stream.preamble = sha256.Sum256(fmt.Appendf(nil, "%d %s", Version, cfg.Protocol))
 
-	// MaxRPCsInFlight: 1 turns off pipelined replication, in which raft 1.8.0 can block forever when the leader steps
+	// MaxRPCsInFlight: 1 turns off pipelined replication, in which raft 1.7.3 can block forever when the leader steps
 	// down. That costs little, because the entries are small and few.
 	tc := &raft.NetworkTransportConfig{
 		Stream:          l.stream,

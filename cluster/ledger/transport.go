@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// transport sends heartbeats through raft's main loop, like all other requests. On the fast path of raft 1.8.0, they race with
+// transport sends heartbeats through raft's main loop, like all other requests. On the fast path of raft 1.7.3, they race with
 // elections, which can leave the voters without a leader forever, and with the shutdown.
 type transport struct{ *raft.NetworkTransport }
 
