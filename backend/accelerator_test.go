@@ -43,7 +43,7 @@ var faults = map[string]func() error{
 // fakePlugin returns the CPU's plugin, which the tests use in place of a device's.
 func fakePlugin(t *testing.T) string {
 	t.Helper()
-	backendtest.CPU(t)
+	backendtest.XLA(t)
 	path, err := backend.Install(t.Context(), backend.Options{Offline: true})
 	if err != nil {
 		t.Fatal(err)
@@ -88,8 +88,8 @@ func cacheWithoutCUDA(t *testing.T) string {
 	return cache
 }
 
-func TestADeviceIsTriedAndOpened(t *testing.T) {
-	backendtest.CPU(t)
+func TestADeviceIsTriedAndOpened_XLA(t *testing.T) {
+	backendtest.XLA(t)
 	t.Setenv(faultEnv, "none")
 	t.Setenv("XLA_FLAGS", "--xla_gpu_autotune_level=4")
 
@@ -126,7 +126,7 @@ func TestADeviceIsTriedAndOpened(t *testing.T) {
 }
 
 // A failed device test is an error if the user named the device. For Auto it is a reason in Why.
-func TestADeviceThatFailsItsTestIsNotOpened(t *testing.T) {
+func TestADeviceThatFailsItsTestIsNotOpened_XLA(t *testing.T) {
 	plugin := fakePlugin(t)
 	for fault, want := range map[string]string{
 		"wrong":   "its results are wrong: the gradient of the layer is off by",
@@ -167,7 +167,7 @@ func TestADeviceThatFailsItsTestIsNotOpened(t *testing.T) {
 	}
 }
 
-func TestAutoTakesADeviceThatPassesItsTest(t *testing.T) {
+func TestAutoTakesADeviceThatPassesItsTest_XLA(t *testing.T) {
 	o := withGPU(t, fakePlugin(t))
 	t.Setenv(faultEnv, "none")
 	c, err := backend.Choose(t.Context(), o)
@@ -186,7 +186,7 @@ func TestAutoTakesADeviceThatPassesItsTest(t *testing.T) {
 	}
 }
 
-func TestAProbeEndsWithItsContext(t *testing.T) {
+func TestAProbeEndsWithItsContext_XLA(t *testing.T) {
 	o := withGPU(t, fakePlugin(t))
 	t.Setenv(faultEnv, "hang")
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
@@ -196,7 +196,7 @@ func TestAProbeEndsWithItsContext(t *testing.T) {
 	}
 }
 
-func TestADeviceThatCannotBeTriedIsNotOpened(t *testing.T) {
+func TestADeviceThatCannotBeTriedIsNotOpened_XLA(t *testing.T) {
 	o := withGPU(t, fakePlugin(t))
 	o.Prober = nil
 	c, err := backend.Choose(t.Context(), o)
@@ -211,8 +211,8 @@ func TestADeviceThatCannotBeTriedIsNotOpened(t *testing.T) {
 	}
 }
 
-func TestADeviceWithoutPluginIsNamed(t *testing.T) {
-	backendtest.CPU(t)
+func TestADeviceWithoutPluginIsNamed_XLA(t *testing.T) {
+	backendtest.XLA(t)
 	o := withGPU(t, "")
 	c, err := backend.Choose(t.Context(), o)
 	want := "cuda is not used: its plugin is not installed; carillon backend install cuda fetches it once (2.0 GB), " +

@@ -120,7 +120,7 @@ func child(t *testing.T, name string, env ...string) (stdout, stderr string, err
 
 // Neither the machine's cores nor the user's environment may change the bits, and nothing
 // may be written to standard output.
-func TestBitsDoNotDependOnTheEnvironment(t *testing.T) {
+func TestBitsDoNotDependOnTheEnvironment_XLA(t *testing.T) {
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		want, err := gradientHash(be)
 		if err != nil {
@@ -139,8 +139,8 @@ func TestBitsDoNotDependOnTheEnvironment(t *testing.T) {
 }
 
 // XLA uses the configured number of threads. Otherwise the test above would prove nothing.
-func TestThreadsReachXLA(t *testing.T) {
-	backendtest.CPU(t)
+func TestThreadsReachXLA_XLA(t *testing.T) {
+	backendtest.XLA(t)
 	before := osThreads(t)
 	be, err := backend.Open(t.Context(), backend.Options{Name: backend.CPU, Threads: 16})
 	if err != nil {
@@ -163,7 +163,7 @@ func osThreads(t *testing.T) int {
 }
 
 // GoMLX's own default, a limited pool, hangs here at the first call.
-func TestTheGoBackendDoesNotDeadlock(t *testing.T) {
+func TestTheGoBackendDoesNotDeadlock_Race(t *testing.T) {
 	be := backendtest.Go(t)
 	e, err := NewExec(be.Compute(), func(x *Node) *Node {
 		sum := Erf(x)
@@ -261,8 +261,8 @@ func TestTrainingNeverFallsBackIfXLACouldRun(t *testing.T) {
 	}
 }
 
-func TestTheUsersFlagsReachXLA(t *testing.T) {
-	backendtest.CPU(t)
+func TestTheUsersFlagsReachXLA_XLA(t *testing.T) {
+	backendtest.XLA(t)
 	dump := t.TempDir()
 	if _, stderr, err := child(t, backend.CPU, backend.FlagsEnv+"=--xla_dump_to="+dump); err != nil {
 		t.Fatal(err, stderr)

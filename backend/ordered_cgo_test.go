@@ -27,7 +27,7 @@ var matmulSizes = [][4]int{
 }
 
 // Each kernel gives the bits of the definition in package kernels, for each layout of the factors.
-func TestMatmulsAreAsDefined(t *testing.T) {
+func TestMatmulsAreAsDefined_XLA(t *testing.T) {
 	wants := map[[4]int][]float32{}
 	for _, size := range matmulSizes {
 		wants[size] = definedMatmul(size)
@@ -95,7 +95,7 @@ func matmulsInAllLayouts(x []*Node) (all []*Node) {
 }
 
 // Threads that share a matmul must all treat denormal numbers alike, or the bits would depend on timing.
-func TestAllThreadsFlushDenormals(t *testing.T) {
+func TestAllThreadsFlushDenormals_XLA(t *testing.T) {
 	backendtest.EachCPU(t, "", func(t *testing.T, be *backend.Backend) {
 		run := compile(t, be, func(x []*Node) []*Node {
 			tiny := MulScalar(x[0], 1e-20)
@@ -109,7 +109,7 @@ func TestAllThreadsFlushDenormals(t *testing.T) {
 	})
 }
 
-func TestSumsAreAsDefined(t *testing.T) {
+func TestSumsAreAsDefined_XLA(t *testing.T) {
 	backendtest.EachCPU(t, "", checkSums)
 }
 
@@ -153,7 +153,7 @@ func definedSum(x []float32, k, stride int) float32 {
 }
 
 // Small integers add up exactly, so the Go backend is the reference for which terms a sum has.
-func TestSumsOverAnyAxes(t *testing.T) {
+func TestSumsOverAnyAxes_XLA(t *testing.T) {
 	x := randomTensor(4, 2, 3, 4, 5)
 	sums := func(x []*Node) (all []*Node) {
 		for _, axes := range [][]int{nil, {0}, {3}, {1, 2}, {0, 2}, {3, 1}, {0, 1, 3}} {
@@ -162,7 +162,7 @@ func TestSumsOverAnyAxes(t *testing.T) {
 		return all
 	}
 
-	got := compile(t, backendtest.CPU(t), sums, x)()
+	got := compile(t, backendtest.XLA(t), sums, x)()
 	want := compile(t, backendtest.Go(t), sums, x)()
 	if !slices.EqualFunc(got, want, slices.Equal) {
 		t.Errorf("%v, want %v", got, want)
@@ -170,7 +170,7 @@ func TestSumsOverAnyAxes(t *testing.T) {
 }
 
 // Programs that run at the same time give the bits that each gives alone.
-func TestProgramsRunAtTheSameTime(t *testing.T) {
+func TestProgramsRunAtTheSameTime_XLA_Race(t *testing.T) {
 	backendtest.EachCPU(t, "", func(t *testing.T, be *backend.Backend) {
 		run := compile(t, be, matmulsInAllLayouts, randomTensor(1, 1, 33, 401), randomTensor(2, 1, 401, 450))
 		want := run()
@@ -187,7 +187,7 @@ func TestProgramsRunAtTheSameTime(t *testing.T) {
 	})
 }
 
-func TestMachineDependentOperationsAreFound(t *testing.T) {
+func TestMachineDependentOperationsAreFound_XLA(t *testing.T) {
 	backendtest.EachCPU(t, "", func(t *testing.T, be *backend.Backend) {
 		before := len(backend.MachineDependent())
 		compile(t, be, func(x []*Node) []*Node {
@@ -202,8 +202,8 @@ func TestMachineDependentOperationsAreFound(t *testing.T) {
 }
 
 // A program runs on the thread that calls it, and so uses that thread's processor time.
-func TestProgramsRunOnTheCallersThread(t *testing.T) {
-	backendtest.CPU(t)
+func TestProgramsRunOnTheCallersThread_XLA(t *testing.T) {
+	backendtest.XLA(t)
 	be, err := backend.Open(t.Context(), backend.Options{Name: backend.CPU, Threads: 1})
 	if err != nil {
 		t.Fatal(err)

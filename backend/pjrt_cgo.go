@@ -148,7 +148,7 @@ func (p *plugin) create(args unsafe.Pointer) (client, failure unsafe.Pointer) {
 // By default a client queues its programs for a thread of its own. Only one program runs at a time then, and the
 // handover takes a quarter of a step with short texts. XLA has a switch for that (jax_cpu_enable_async_dispatch
 // in JAX), but this plugin's C API lacks it. The plugin is pinned by its hash, so the switch can be set at a known
-// offset in the client's memory. TestProgramsRunOnTheCallersThread fails if the offset is wrong.
+// offset in the client's memory. TestProgramsRunOnTheCallersThread_XLA fails if the offset is wrong.
 func runOnCaller(client unsafe.Pointer, offset int) { C.run_on_caller(client, C.size_t(offset)) }
 
 // compileRequest holds the arguments and the result of PJRT_Client_Compile.

@@ -16,11 +16,11 @@ import (
 )
 
 // The second time, a program comes from the cache, and computes the same.
-func TestCompiledProgramsAreKept(t *testing.T) { withEachClient(t, testProgramsAreKept) }
+func TestCompiledProgramsAreKept_XLA(t *testing.T) { withEachClient(t, testProgramsAreKept) }
 
 // withEachClient runs a test on the CPU, on the fake GPU, and with the CPU's plugin opened as that of a device.
 func withEachClient(t *testing.T, test func(*testing.T, *backend.Backend)) {
-	t.Run(backend.CPU, func(t *testing.T) { test(t, backendtest.CPU(t)) })
+	t.Run(backend.CPU, func(t *testing.T) { test(t, backendtest.XLA(t)) })
 	t.Run(backend.FakeGPU, func(t *testing.T) { test(t, backendtest.FakeGPU(t, 0)) })
 	t.Run(backend.TPU, func(t *testing.T) {
 		be, err := backend.Open(t.Context(), backend.Options{Name: "tpu:" + fakePlugin(t), Tried: true})
@@ -45,7 +45,7 @@ func testProgramsAreKept(t *testing.T, be *backend.Backend) {
 }
 
 // Equal programs, such as those of a model's blocks, are in memory once, until the last one is freed.
-func TestEqualProgramsAreShared(t *testing.T) { withEachClient(t, testProgramsAreShared) }
+func TestEqualProgramsAreShared_XLA_Race(t *testing.T) { withEachClient(t, testProgramsAreShared) }
 
 func testProgramsAreShared(t *testing.T, be *backend.Backend) {
 	before := backend.ProgramsInMemory()

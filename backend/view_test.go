@@ -17,8 +17,8 @@ import (
 )
 
 // XLA on the CPU computes with numbers in a file that is mapped for reading only.
-func TestComputesWithMemoryThatIsThere(t *testing.T) {
-	be := backendtest.CPU(t)
+func TestComputesWithMemoryThatIsThere_XLA(t *testing.T) {
+	be := backendtest.XLA(t)
 	if be.Kind() != backend.CPU {
 		t.Skipf("only the CPU computes with the host's memory, and the tests run on %s", be.Kind())
 	}

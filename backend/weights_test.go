@@ -14,7 +14,7 @@ import (
 
 // XNNPACK, inside XLA's CPU plugin, caches the right-hand matrix of a matmul by its
 // address, and uses it even after other numbers were written there.
-func TestAProductUsesNewNumbersAtAnOldAddress(t *testing.T) {
+func TestAProductUsesNewNumbersAtAnOldAddress_XLA(t *testing.T) {
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		const rows, cols = 128, 512
 		x := shapes.Make(dtypes.Float32, rows, cols)

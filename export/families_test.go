@@ -138,7 +138,7 @@ func TestTheLibrariesOpenEachFamily(t *testing.T) {
 }
 
 // The text is longer than ModernBERT's window.
-func TestTheLibrariesGiveTheLogitsOfPublishedEncoders(t *testing.T) {
+func TestTheLibrariesGiveTheLogitsOfPublishedEncoders_XLA(t *testing.T) {
 	python := os.Getenv(pythonEnv)
 	if python == "" {
 		t.Skipf("set %s to a Python with torch and transformers", pythonEnv)
@@ -153,7 +153,7 @@ func TestTheLibrariesGiveTheLogitsOfPublishedEncoders(t *testing.T) {
 		output, err := testtool.Command(t, python, "testdata/published.py", name).Output()
 		require(t, err, json.Unmarshal(output, &want))
 
-		m, err := model.Load(backendtest.CPU(t), want.Dir, model.Options{})
+		m, err := model.Load(backendtest.XLA(t), want.Dir, model.Options{})
 		require(t, err)
 		s, err := m.NewSession(model.Settings{Tuning: job.Tuning{Method: "ia3", IA3: &job.IA3{}}}) // IA3 starts as the identity.
 		require(t, err)

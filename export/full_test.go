@@ -226,7 +226,7 @@ func saved(t *testing.T, spec job.Spec, tensors []safetensors.Tensor) objstore.S
 	return store
 }
 
-func TestWhatIsSavedIsExported(t *testing.T) {
+func TestWhatIsSavedIsExported_Race(t *testing.T) {
 	dir := base(t)
 	for _, tt := range []struct {
 		spec    job.Spec

@@ -147,7 +147,7 @@ func TestRowsHaveReferenceCases(t *testing.T) {
 	}
 }
 
-// TestEveryMethodInEveryFamily tests the variants, so each method must have one.
+// TestEveryMethodInEveryFamily_Race tests the variants, so each method must have one.
 func TestEveryMethodHasAVariant(t *testing.T) {
 	for _, name := range job.MethodNames() {
 		isOf := func(v variant) bool { return v.spec(families[0]).Method == name }

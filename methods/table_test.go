@@ -25,8 +25,8 @@ import (
 // the reference, the loss falls, a job resumed from a checkpoint and a job on three nodes
 // end in the same bits as one node, export and import give the same bits, merging works
 // where it is supported, and the base model does not change.
-func TestEveryMethodInEveryFamily(t *testing.T) {
-	all := testtool.WithLongTests() && !raceDetector // Otherwise, only the main rows are tested.
+func TestEveryMethodInEveryFamily_Race(t *testing.T) {
+	all := testtool.WithLongTests() && !testtool.Raced // Otherwise, only the main rows are tested.
 	for _, f := range families {
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
@@ -47,13 +47,13 @@ func (f family) isMain(v variant) bool { return f.name == "gpt2" || f.one == v.n
 const allOnXLA = "CARILLON_FIXTURES_XLA"
 
 // On XLA the checks of files (export and merge) are left out.
-func TestEveryFamilyOnXLA(t *testing.T) {
+func TestEveryFamily_XLA(t *testing.T) {
 	for _, f := range families {
 		if !slices.Contains(graphs, f.name) && os.Getenv(allOnXLA) == "" {
 			continue
 		}
 		t.Run(f.name, func(t *testing.T) {
-			f.runVariants(t, backendtest.CPU(t), func(v variant) bool { return f.one == v.name })
+			f.runVariants(t, backendtest.XLA(t), func(v variant) bool { return f.one == v.name })
 		})
 	}
 }

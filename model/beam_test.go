@@ -25,7 +25,7 @@ type beamRun struct {
 }
 
 // Beam search finds the same texts as transformers, with encoder-decoder and decoder-only models.
-func TestBeamSearchEqualsTransformers(t *testing.T) {
+func TestBeamSearchEqualsTransformers_XLA(t *testing.T) {
 	for _, name := range []string{"t5", "t5-v1_1", "gpt2"} {
 		runs := openBeams(t, name)
 		t.Run(name, func(t *testing.T) {
@@ -37,7 +37,7 @@ func TestBeamSearchEqualsTransformers(t *testing.T) {
 	}
 
 	t.Run("XLA", func(t *testing.T) {
-		be := backendtest.CPU(t)
+		be := backendtest.XLA(t)
 		longOnXLA(t, be, "t5")
 
 		s := startSession(t, openModel(t, be, "t5"), methods.Full{})

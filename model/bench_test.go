@@ -84,7 +84,7 @@ func pairs(n int, a, b func()) (ta, tb time.Duration, ratio float64) {
 // BenchmarkGradientAgainstBare compares Upload and Gradient with the plain GoMLX program.
 // -benchtime=1x runs 20 interleaved pairs.
 func BenchmarkGradientAgainstBare(b *testing.B) {
-	be := backendtest.CPU(b)
+	be := backendtest.XLA(b)
 	shape := size{4, 256, 4, 1000, 8, 128}
 	for _, tt := range []struct {
 		name   string
@@ -132,7 +132,7 @@ func newGradientStep(b testing.TB, be *backend.Backend, shape size, method nn.Me
 
 // BenchmarkGradient measures batch shapes that jobs use.
 func BenchmarkGradient(b *testing.B) {
-	be := backendtest.CPU(b)
+	be := backendtest.XLA(b)
 	for _, tt := range []struct {
 		name   string
 		shape  size

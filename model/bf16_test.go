@@ -19,7 +19,7 @@ import (
 )
 
 // With bfloat16 matmuls, loss and gradient differ only by the rounding of the operands (2^-9 of each).
-func TestBF16IsNearTheReference(t *testing.T) {
+func TestBF16IsNearTheReference_XLA(t *testing.T) {
 	for _, tt := range []struct {
 		model, fixture string
 		method         nn.Method

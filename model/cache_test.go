@@ -124,7 +124,7 @@ func wholeLogits(t *testing.T, s *Session, prompts, added [][]int32) []float32 {
 
 // Texts of similar length share one program for prompts and one for steps. Concurrent
 // calls are safe.
-func TestFewProgramsAreCompiledForGeneration(t *testing.T) {
+func TestFewProgramsAreCompiledForGeneration_Race(t *testing.T) {
 	s := full("gpt2", "base").start(t, openModel(t, backendtest.Go(t), "gpt2"), openFixture(t, "gpt2/base"))
 
 	var all sync.WaitGroup

@@ -108,7 +108,7 @@ func (c familyCase) targets() job.LoRA {
 	return on(methods.AllLinear)
 }
 
-func TestFamiliesMatchTransformers5(t *testing.T) {
+func TestFamiliesMatchTransformers5_XLA(t *testing.T) {
 	for _, name := range familyModels(t) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -32,7 +32,7 @@ const (
 )
 
 // allOnXLA names an environment variable. If it is set, every case also runs on XLA, which takes a few seconds
-// per case to compile. By default all cases run on the Go backend, and two on XLA. TestEveryFamilyOnXLA in
+// per case to compile. By default all cases run on the Go backend, and two on XLA. TestEveryFamily_XLA in
 // package methods covers each family.
 const allOnXLA = "CARILLON_FIXTURES_XLA"
 
@@ -85,7 +85,7 @@ var gptCases = []refCase{
 }
 
 // Every number of a case equals that of transformers, PEFT or adapters.
-func TestFixturesMatchTheReference(t *testing.T) {
+func TestFixturesMatchTheReference_XLA(t *testing.T) {
 	trained := map[string]bool{} // by the case's name
 	for _, c := range cases() {
 		// Five steps check the optimizer. Each family's gradient is checked without them.

@@ -57,7 +57,7 @@ func BenchmarkStep(b *testing.B) {
 		b.Skip("no -step.shape")
 	}
 
-	be := backendtest.CPU(b)
+	be := backendtest.XLA(b)
 	s := newStepSession(b, be)
 	in := randomInput(s, *stepRows, *stepLength)
 	flat := s.Initial()

@@ -111,7 +111,7 @@ func sumOnHost(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Backwa
 	q.SumLanes(sum, exps, all...)
 }
 
-func TestADeviceSumsItsLanesAsTheHostWould(t *testing.T) {
+func TestADeviceSumsItsLanesAsTheHostWould_XLA(t *testing.T) {
 	t.Cleanup(UseSmallBuckets())
 	for name, spec := range map[string]Settings{
 		"float32": {Tuning: job.Tuning{Method: "full"}},
@@ -265,7 +265,7 @@ func TestFlashAttentionIsRefusedWhereItCannotApply(t *testing.T) {
 }
 
 // A device with the predicted least memory can train. The encoder's largest unit, its embeddings, has no gradient.
-func TestTheLeastMemoryIsEnough(t *testing.T) {
+func TestTheLeastMemoryIsEnough_XLA(t *testing.T) {
 	const encoder = `{"model_type": "bert", "architectures": ["BertModel"], "vocab_size": 8000,
 		"hidden_size": 32, "intermediate_size": 64, "num_hidden_layers": 1,
 		"num_attention_heads": 2, "max_position_embeddings": 16, "type_vocab_size": 2}`
@@ -317,7 +317,7 @@ func TestALaneOfLoRAIsOneDownload(t *testing.T) {
 }
 
 // A second KV cache would not fit beside the first.
-func TestGenerationUpdatesTheKVCacheInPlace(t *testing.T) {
+func TestGenerationUpdatesTheKVCacheInPlace_XLA(t *testing.T) {
 	const oneLayer = `{"model_type": "llama", "vocab_size": 257, "hidden_size": 128, "intermediate_size": 8, "num_hidden_layers": 1,
 		"num_attention_heads": 1, "max_position_embeddings": 4096}`
 	const cache = 2 * 4096 * 128 * 4 // bytes
@@ -399,13 +399,13 @@ func (p lateProgram) Execute(in []compute.Buffer, donate []bool, on compute.Devi
 	return out, err
 }
 
-func TestALossIsSummedAgainIfItsDonatedSumIsLost(t *testing.T) {
+func TestALossIsSummedAgainIfItsDonatedSumIsLost_XLA(t *testing.T) {
 	override(t, &deviceLogitsLimit, 3*257)
 
 	var gradients [2][]float32
 	var losses [2]float32
 	for i, countdown := range []int{0, 2} {
-		device := lateFailure{backendtest.CPU(t).Compute(), &countdown}
+		device := lateFailure{backendtest.XLA(t).Compute(), &countdown}
 		be := backend.OnDevice(device, backend.Choice{Kind: backend.FakeGPU}, slog.New(slog.DiscardHandler))
 		m := modelOf(t, be, strings.Replace(deepLlama, `layers": 8`, `layers": 1`, 1))
 		s := startTask(t, m, methods.Full{}, task{name: tasks.CausalLM})

@@ -34,17 +34,17 @@ func TestOnlyATrainedRouterGetsTheBalancingLoss(t *testing.T) {
 	checkGradient(t, adapter.start(t, c.Model, want), want.batch(), want)
 }
 
-func TestTheGroupedKernelMatchesTransformers(t *testing.T) {
+func TestTheGroupedKernelMatchesTransformers_XLA(t *testing.T) {
 	testtool.Long(t)
-	c := openFamily(t, backendtest.CPU(t), "qwen3_moe", "config.json")
+	c := openFamily(t, backendtest.XLA(t), "qwen3_moe", "config.json")
 	want := c.fixture(t, "lora")
 	checkGradient(t, lora("qwen3_moe", "lora", onExperts).start(t, c.Model, want), want.batch(), want)
 }
 
 // The rows of these experts have whole blocks, and their last strip of columns is a short one.
-func TestTheGroupedKernelExpandsFourBits(t *testing.T) {
+func TestTheGroupedKernelExpandsFourBits_XLA(t *testing.T) {
 	testtool.Long(t)
-	be := backendtest.CPU(t)
+	be := backendtest.XLA(t)
 
 	dir := changedCopy(t, "families/models/mixtral", `{"hidden_size": 64, "intermediate_size": 192, "num_hidden_layers": 1}`)
 	params, err := ParamsIn(dir, Options{ReinitWeights: true})

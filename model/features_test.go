@@ -29,7 +29,7 @@ func features(t *testing.T, m *Model, pooling string, in shard.Batch) []float32 
 }
 
 // The vectors equal the inputs of transformers' classifiers.
-func TestFeaturesMatchTheReference(t *testing.T) {
+func TestFeaturesMatchTheReference_XLA(t *testing.T) {
 	for name, pooling := range map[string]string{"gpt2-cls": "last", "roberta-cls": "cls", "distilbert-cls": "cls", "bert-cls": "cls"} {
 		t.Run(name, func(t *testing.T) {
 			if name != "bert-cls" {

@@ -74,12 +74,12 @@ func gradientOn(t *testing.T, be *backend.Backend, dir string, bits int) ([]floa
 	return grad, s.frozenBytes
 }
 
-func TestAQuantizedBaseGivesTheBitsOfItsExpandedCopy(t *testing.T) {
+func TestAQuantizedBaseGivesTheBitsOfItsExpandedCopy_XLA(t *testing.T) {
 	for _, tt := range []struct {
 		model string
 		bits  int
 		open  func(testing.TB) *backend.Backend
-	}{{"llama", 4, backendtest.CPU}, {"gpt2", 8, backendtest.Go}, {"t5", 4, backendtest.Go}, {"bert-mlm", 8, backendtest.Go}} {
+	}{{"llama", 4, backendtest.XLA}, {"gpt2", 8, backendtest.Go}, {"t5", 4, backendtest.Go}, {"bert-mlm", 8, backendtest.Go}} {
 		t.Run(fmt.Sprint(tt.model, " in ", tt.bits), func(t *testing.T) {
 			be := tt.open(t)
 			longOnXLA(t, be, tt.model)
@@ -134,12 +134,12 @@ func copyAs(t *testing.T, dir string, dtype safetensors.DType) string {
 	return out
 }
 
-var quantizedBase = flag.String("quantized.base", "", "a published model's `directory`, for TestAQuantizedPublishedModel")
+var quantizedBase = flag.String("quantized.base", "", "a published model's `directory`, for TestAQuantizedPublishedModel_XLA")
 
-func TestAQuantizedPublishedModel(t *testing.T) {
+func TestAQuantizedPublishedModel_XLA(t *testing.T) {
 	if *quantizedBase == "" {
 		t.Skip("it needs -quantized.base")
 	}
-	wantExpandedBits(t, backendtest.CPU(t), *quantizedBase, 4)
-	wantExpandedBits(t, backendtest.CPU(t), *quantizedBase, 8)
+	wantExpandedBits(t, backendtest.XLA(t), *quantizedBase, 4)
+	wantExpandedBits(t, backendtest.XLA(t), *quantizedBase, 8)
 }

@@ -46,7 +46,7 @@ var texts = []refCase{
 }
 
 // Each family and method generates the same text as transformers and PEFT.
-func TestGreedyTextEqualsTransformers(t *testing.T) {
+func TestGreedyTextEqualsTransformers_XLA(t *testing.T) {
 	for _, c := range texts {
 		t.Run(c.model+"/"+c.name, func(t *testing.T) {
 			backendtest.Each(t, func(t *testing.T, be *backend.Backend) {

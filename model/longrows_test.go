@@ -42,7 +42,7 @@ func openLong(t *testing.T, be *backend.Backend, name string) familyCase {
 }
 
 // Gemma 2 has grouped queries, capped scores, and a window in every other block.
-func TestALongPackedRowMatchesTransformers(t *testing.T) {
+func TestALongPackedRowMatchesTransformers_XLA(t *testing.T) {
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		if be.Kind() != backend.Go && os.Getenv(allOnXLA) == "" {
 			t.Skipf("XLA runs this case only with %s=1", allOnXLA)

@@ -105,7 +105,7 @@ func TestInitialValues(t *testing.T) {
 	}
 }
 
-func TestReadBack(t *testing.T) {
+func TestReadBack_XLA(t *testing.T) {
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		s := startSession(t, openModel(t, be, "gpt2"), methods.Full{})
 		flat := s.Initial()

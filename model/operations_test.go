@@ -72,7 +72,7 @@ func operandValues() (all []any) {
 	return all
 }
 
-func TestOperationsGiveTheSameBitsOnAllProcessors(t *testing.T) {
+func TestOperationsGiveTheSameBitsOnAllProcessors_XLA(t *testing.T) {
 	backendtest.EachCPU(t, "", func(t *testing.T, be *backend.Backend) {
 		results := MustNewExec(be.Compute(), func(in []*Node) (out []*Node) {
 			for _, op := range operationHashes {
@@ -91,7 +91,7 @@ func TestOperationsGiveTheSameBitsOnAllProcessors(t *testing.T) {
 }
 
 // Whether LLVM calls the C library's expf depends on the remainder of a loop's length: it did for 67, 32,002 and 128,258.
-func TestNoVocabularySizeCallsTheCLibrary(t *testing.T) {
+func TestNoVocabularySizeCallsTheCLibrary_XLA(t *testing.T) {
 	testtool.Long(t)
 	sizes := []int{2, 3, 32002, 128258}
 	for remainder := range 16 {
@@ -103,7 +103,7 @@ func TestNoVocabularySizeCallsTheCLibrary(t *testing.T) {
 		logits = append(logits, tensors.FromFlatDataAndDimensions(make([]float32, 16*size), 16, size))
 	}
 
-	MustNewExec(backendtest.CPU(t).Compute(), func(in []*Node) (out []*Node) {
+	MustNewExec(backendtest.XLA(t).Compute(), func(in []*Node) (out []*Node) {
 		for _, x := range in {
 			loss := objectives.CrossEntropy(x, ConvertDType(ZerosLike(ReduceMax(x, 1)), dtypes.Int32), nil)
 			out = append(out, loss, Gradient(loss, x)[0])

@@ -112,8 +112,8 @@ func TestGradientInParts(t *testing.T) {
 }
 
 // XLA may still use the memory of a session that nobody has closed.
-func TestForgottenSessionsKeepTheirMemory(t *testing.T) {
-	m := openModel(t, backendtest.CPU(t), "gpt2")
+func TestForgottenSessionsKeepTheirMemory_XLA(t *testing.T) {
+	m := openModel(t, backendtest.XLA(t), "gpt2")
 	func() {
 		if _, err := m.NewSession(Settings{Tuning: job.Tuning{Method: "full"}}); err != nil {
 			t.Fatal(err)

@@ -42,7 +42,7 @@ func packRows(in shard.Batch) shard.Batch {
 
 // Three examples in one row have the same loss and gradient as in three rows, also with a
 // prefix that all of them see.
-func TestPackedEqualsUnpacked(t *testing.T) {
+func TestPackedEqualsUnpacked_XLA(t *testing.T) {
 	for _, tt := range []struct {
 		fixture string
 		method  nn.Method
@@ -67,7 +67,7 @@ func TestPackedEqualsUnpacked(t *testing.T) {
 }
 
 // A changed token changes no bit of another segment's logits.
-func TestSegmentsDoNotSeeEachOther(t *testing.T) {
+func TestSegmentsDoNotSeeEachOther_XLA(t *testing.T) {
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		s := startTask(t, openModel(t, be, "gpt2"), methods.Full{}, packedTask)
 		in := packRows(openFixture(t, "base").batch())

@@ -41,7 +41,7 @@ var committedHashes = []struct {
 	{"families/models/granitemoe", methods.Full{}, "135bb4790b062c42"},
 }
 
-func TestSameBitsOnAllProcessors(t *testing.T) {
+func TestSameBitsOnAllProcessors_XLA(t *testing.T) {
 	for _, c := range committedHashes {
 		backendtest.EachCPU(t, path.Base(c.model), func(t *testing.T, be *backend.Backend) {
 			longOnXLA(t, be, c.model)
@@ -60,7 +60,7 @@ func TestSameBitsOnAllProcessors(t *testing.T) {
 
 // Blockwise attention on a packed row gives the same bits on all processors. A node with little memory recomputes
 // its activations, and must still agree with the others.
-func TestLongRowsGiveTheSameBitsOnAllProcessors(t *testing.T) {
+func TestLongRowsGiveTheSameBitsOnAllProcessors_XLA(t *testing.T) {
 	const want = "c6fa6084bc59bf60"
 
 	testtool.Long(t)

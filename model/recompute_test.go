@@ -13,7 +13,7 @@ import (
 )
 
 // Gradient checkpointing gives the reference gradient with every method.
-func TestBlocksComputedAgainHaveTheSameGradient(t *testing.T) {
+func TestBlocksComputedAgainHaveTheSameGradient_XLA(t *testing.T) {
 	for _, tt := range []struct {
 		model, fixture string
 		method         nn.Method

@@ -14,7 +14,7 @@ import (
 )
 
 // Mapped frozen parameters give the same logits as a copy in memory.
-func TestSharedWeightsGiveTheSameBits(t *testing.T) {
+func TestSharedWeightsGiveTheSameBits_XLA(t *testing.T) {
 	be := backendtest.Open(t)
 	dir := t.TempDir()
 	in := openFixture(t, "gpt2/base").batch()
@@ -104,7 +104,7 @@ func TestDamagedSharedWeights(t *testing.T) {
 }
 
 // When several models start together, one writes the file, and all map it.
-func TestManyShareWeightsAtOnce(t *testing.T) {
+func TestManyShareWeightsAtOnce_Race(t *testing.T) {
 	be := backendtest.Go(t)
 	dir := t.TempDir()
 
@@ -155,7 +155,7 @@ func damage(t *testing.T, path string) {
 
 // If the file cannot be written, ShareError says why, no file is left behind, and the
 // model has its own copy.
-func TestSharedWeightsOnAFullDisk(t *testing.T) {
+func TestSharedWeightsOnAFullDisk_XLA(t *testing.T) {
 	be := backendtest.Open(t)
 	m, err := Load(be, filepath.Join("testdata", "gpt2"), Options{ShareDir: t.TempDir()})
 	if err != nil {

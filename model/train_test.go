@@ -80,7 +80,7 @@ func trainFive(t *testing.T, s *Session, in shard.Batch, want fixture) []float32
 }
 
 // The same input gives the same bits again, also in concurrent calls.
-func TestGradientsRepeatBitForBit(t *testing.T) {
+func TestGradientsRepeatBitForBit_XLA_Race(t *testing.T) {
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		method := loraOf(job.LoRA{R: 4, LoraAlpha: 8, LoraDropout: 0.3, TargetModules: []string{"c_attn"}})
 		in := openFixture(t, "base").batch()
@@ -142,7 +142,7 @@ func bits(x []float32) string {
 	return b.String()
 }
 
-func TestFingerprintRepeatsAndLeavesNoTrace(t *testing.T) {
+func TestFingerprintRepeatsAndLeavesNoTrace_Race(t *testing.T) {
 	be := backendtest.Go(t)
 	s := startSession(t, openModel(t, be, "gpt2"), loraCase)
 	a, err := s.fingerprint(2, []int{16}, 0, 7, 1)

@@ -11,7 +11,7 @@ import (
 	"carillon/backend/backendtest"
 )
 
-func TestSoftmaxExp(t *testing.T) {
+func TestSoftmaxExp_XLA(t *testing.T) {
 	inputs := []float32{maskValue, 0, float32(math.NaN())}
 	for x := float32(-85); x < 87; x += 0.013 {
 		inputs = append(inputs, x)

@@ -10,7 +10,7 @@ import (
 	"carillon/backend/backendtest"
 )
 
-func TestLastTokens(t *testing.T) {
+func TestLastTokens_XLA(t *testing.T) {
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		out, err := CallOnce(be.Compute(), LastTokens, [][]int32{{1, 1, 0, 0}, {0, 1, 1, 2}, {0, 0, 0, 0}, {1, 0, 0, 0}})
 		if err != nil {

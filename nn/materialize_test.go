@@ -13,7 +13,7 @@ import (
 )
 
 // materialize changes no bit of x or its gradient, whether dropout is on or off.
-func TestMaterializeChangesNoBit(t *testing.T) {
+func TestMaterializeChangesNoBit_XLA(t *testing.T) {
 	x := []float32{1, -0.1, 1.2e-38, 3.4e38, float32(math.Copysign(0, -1)), 1.0 / 3}
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		exec := MustNewExec(be.Compute(), func(key, x *Node) []*Node {

@@ -21,7 +21,7 @@ type noMethod struct{}
 func (noMethod) Trains(string) (string, bool) { return "", false }
 
 // The graph's masks equal the host's, element by element, at every site.
-func TestDropoutMaskEqualsTheHosts(t *testing.T) {
+func TestDropoutMaskEqualsTheHosts_XLA(t *testing.T) {
 	const rate, size = 0.3, 3 * 70000 // The indices need more than 16 bits.
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		exec := MustNewExec(be.Compute(), func(key *Node) []*Node {
@@ -70,7 +70,7 @@ func checkMask(t *testing.T, key rng.Key, site int, rate float64, got []float32)
 
 // NEFTune's noise equals the host's, element by element. Its width depends on the number
 // of tokens in a row, or in a segment.
-func TestNoiseEqualsTheHosts(t *testing.T) {
+func TestNoiseEqualsTheHosts_XLA(t *testing.T) {
 	const rows, length, d, alpha = 2, 6, 8, 5.0
 	mask := [][]int32{{1, 1, 1, 0, 0, 0}, {1, 1, 2, 2, 2, 2}}
 	for _, packed := range []bool{false, true} {

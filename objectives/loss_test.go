@@ -24,7 +24,7 @@ func TestEveryTaskHasALoss(t *testing.T) {
 
 // Losses of rows and their gradients equal the formulas; rows without a label add nothing
 // to either.
-func TestLossesOfRows(t *testing.T) {
+func TestLossesOfRows_XLA(t *testing.T) {
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		logits := [][]float32{{1, 2, 3}, {0, 0, 0}, {5, -1, 0.5}}
 		target := []int32{2, nn.IgnoreIndex, 1}
@@ -38,7 +38,7 @@ func TestLossesOfRows(t *testing.T) {
 	})
 }
 
-func TestLabelSmoothing(t *testing.T) {
+func TestLabelSmoothing_XLA(t *testing.T) {
 	const epsilon = 0.3
 	smoothed := func(x, target *Node) *Node {
 		return classLoss(Inputs{Outputs: x, Targets: target, LabelSmoothing: Const(x.Graph(), float32(epsilon))})

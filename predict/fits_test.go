@@ -12,8 +12,8 @@ import (
 	"carillon/run"
 )
 
-func TestOnlyWhatTheHostHoldsMustFitIt(t *testing.T) {
-	backendtest.CPU(t)
+func TestOnlyWhatTheHostHoldsMustFitIt_XLA(t *testing.T) {
+	backendtest.XLA(t)
 	host := hostmemory.Total()
 	weights := model.Footprint{OnCPU: 2 * host, OnDevice: host}
 

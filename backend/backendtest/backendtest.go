@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"os"
+	"strings"
 	"sync"
 	"testing"
 
@@ -18,6 +19,7 @@ import (
 // why. It is opened once per test process and shared: do not close it.
 func Open(t testing.TB) *backend.Backend {
 	t.Helper()
+	checkTagged(t)
 	return opened(t, auto)
 }
 
@@ -28,11 +30,11 @@ func Go(t testing.TB) *backend.Backend {
 	return opened(t, pureGo)
 }
 
-// CPU returns the XLA backend, or skips the test if XLA is not available. The backend runs on the CPU, unless the
+// XLA returns the XLA backend, or skips the test if XLA is not available. The backend runs on the CPU, unless the
 // environment variable DeviceEnv selects a device.
-func CPU(t testing.TB) *backend.Backend {
+func XLA(t testing.TB) *backend.Backend {
 	t.Helper()
-	be := opened(t, auto)
+	be := Open(t)
 	if be.Kind() == backend.Go {
 		t.Skipf("this test needs XLA; %s", be.Why())
 	}
@@ -42,7 +44,7 @@ func CPU(t testing.TB) *backend.Backend {
 // FakeGPU returns a new fake GPU with a memory limit in bytes; 0 means no limit. It skips the test without XLA.
 func FakeGPU(t testing.TB, memory int64) *backend.Backend {
 	t.Helper()
-	CPU(t)
+	XLA(t)
 
 	be, err := backend.Open(t.Context(), backend.Options{Name: backend.FakeGPU, Memory: memory})
 	if err != nil {
@@ -70,7 +72,7 @@ func TimedFakeGPU(host *backend.Backend, speed fakegpu.Speed, memory int64) *bac
 func Device(t testing.TB) *backend.Backend {
 	t.Helper()
 	if os.Getenv(DeviceEnv) != "" {
-		return CPU(t)
+		return XLA(t)
 	}
 	return FakeGPU(t, 0)
 }
@@ -82,7 +84,18 @@ func Each(t *testing.T, test func(t *testing.T, be *backend.Backend)) {
 	if os.Getenv(DeviceEnv) != "" {
 		name = "device"
 	}
-	t.Run(name, func(t *testing.T) { test(t, CPU(t)) })
+	t.Run(name, func(t *testing.T) { test(t, XLA(t)) })
+}
+
+// checkTagged fails a test that may use XLA without saying so in its name. CI selects the tests for XLA by their names,
+// and would leave this one out.
+func checkTagged(t testing.TB) {
+	t.Helper()
+
+	name, _, _ := strings.Cut(t.Name(), "/")
+	if strings.HasPrefix(name, "Test") && !strings.Contains(name, "_XLA") {
+		t.Fatalf("this test uses XLA, so name it %s_XLA (see \"Tags\" in test/README.md)", name)
+	}
 }
 
 // DeviceEnv is the environment variable that makes tests compute on a device instead of

@@ -17,8 +17,8 @@ import (
 // thread and on three. Each run is a subtest, with the given name as a prefix. The test cannot be parallel, because
 // the choice of kernels applies to the whole process.
 func EachCPU(t *testing.T, name string, test func(t *testing.T, be *backend.Backend)) {
-	if kind := CPU(t).Kind(); kind != backend.CPU || len(kernels.Available()) == 0 {
-		t.Skipf("this test needs the CPU with AVX2 or NEON; the backend is %s", CPU(t).Why())
+	if kind := XLA(t).Kind(); kind != backend.CPU || len(kernels.Available()) == 0 {
+		t.Skipf("this test needs the CPU with AVX2 or NEON; the backend is %s", XLA(t).Why())
 	}
 
 	// The kernels that were selected last stay in use for later tests, so finish with the fastest.

@@ -20,7 +20,7 @@ func compileOn(t *testing.T, name, method string, leftOut ...int) *Model {
 }
 
 func compileJob(t *testing.T, name, method string, info wire.JobInfo) *Model {
-	backendtest.CPU(t)
+	backendtest.XLA(t)
 	parsed, err := recipe.Parse("r.yaml", []byte("base_model: ../../demo/base\ndatasets: [{path: d.jsonl}]\ntask_type: causal_lm\n"+
 		"sequence_len: 8\nlanes: 2\nmicro_batch_size: 1\nmethod: "+method))
 	if err != nil {
@@ -37,7 +37,7 @@ func compileJob(t *testing.T, name, method string, info wire.JobInfo) *Model {
 }
 
 // All devices get the new weights, and the test batch neither reads nor changes them.
-func TestTestBatchPassesWithAnyWeights(t *testing.T) {
+func TestTestBatchPassesWithAnyWeights_XLA(t *testing.T) {
 	for name, method := range map[string]string{"fakegpu:2": "lora", "cpu": "full"} {
 		m := compileOn(t, name, method)
 		e := engine.New(m.Model, engine.Config{})
@@ -54,7 +54,7 @@ func TestTestBatchPassesWithAnyWeights(t *testing.T) {
 	}
 }
 
-func TestTestBatchFindsTheWrongDevice(t *testing.T) {
+func TestTestBatchFindsTheWrongDevice_XLA(t *testing.T) {
 	const programs = 100 // The device fails after more programs than the start runs.
 	t.Setenv(backend.FailureEnv, "1@100:wrong")
 	m := compileOn(t, "fakegpu:3", "lora")
@@ -75,7 +75,7 @@ func TestTestBatchFindsTheWrongDevice(t *testing.T) {
 	}
 }
 
-func TestANodeThatIsShortOfMemoryRecomputesTheSameBits(t *testing.T) {
+func TestANodeThatIsShortOfMemoryRecomputesTheSameBits_XLA(t *testing.T) {
 	recomputes := func(m *Model) bool {
 		return m.Loaded.(*sessions).settings.DeviceSettings().GradientCheckpointingFrom > 0
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // Cosines and sines are exact to the last bits, even for large positions.
-func TestAnglesOfFarPositions(t *testing.T) {
+func TestAnglesOfFarPositions_XLA(t *testing.T) {
 	m, err := parse(t, fields{"max_position_embeddings": 131072, "head_dim": 64, "rope_theta": 500000.0})
 	if err != nil {
 		t.Fatal(err)

@@ -24,7 +24,7 @@ func must[T any](x T, err error) T {
 }
 
 // XLA flushes denormal numbers to zero, and the Go backend does not. Both must match the host.
-func TestIntegersAreThoseOfTheHost(t *testing.T) {
+func TestIntegersAreThoseOfTheHost_XLA(t *testing.T) {
 	for name, open := range map[string]func(*testing.T) *backend.Backend{
 		"go":  func(t *testing.T) *backend.Backend { return backendtest.FakeGPUOnGo(t, 0) },
 		"xla": func(t *testing.T) *backend.Backend { return backendtest.Device(t) },

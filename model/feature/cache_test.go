@@ -34,7 +34,7 @@ func encode(t *testing.T, c Cache, examples []shard.Example) [][]float32 {
 	return e.Texts
 }
 
-func TestATextIsEncodedOnceAndWithTheSameBitsInAnyBatch(t *testing.T) {
+func TestATextIsEncodedOnceAndWithTheSameBitsInAnyBatch_XLA(t *testing.T) {
 	var examples []shard.Example
 	for i := range 90 {
 		x := shard.Example{Tokens: make([]int32, 1+i%20)}

@@ -159,7 +159,7 @@ func TestGradientIsThatOfTheLoss(t *testing.T) {
 	}
 }
 
-func TestDPOBeginsAtLn2(t *testing.T) {
+func TestDPOBeginsAtLn2_XLA(t *testing.T) {
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		f := newFixture(t, be, "llama", tasks.DPO, lora)
 		c, _ := f.step(batchesOf(2)[1:], false)
@@ -169,8 +169,8 @@ func TestDPOBeginsAtLn2(t *testing.T) {
 	})
 }
 
-func TestSamplerAndTrainerHaveEqualLogProbabilities(t *testing.T) {
-	be := backendtest.CPU(t)
+func TestSamplerAndTrainerHaveEqualLogProbabilities_XLA(t *testing.T) {
+	be := backendtest.XLA(t)
 	if be.Kind() != backend.CPU {
 		t.Skipf("only XLA on the CPU adds in a fixed order; the backend is %s", be.Why())
 	}

@@ -46,7 +46,7 @@ func decoder(be *backend.Backend, f precision.Format, x []float32, dims ...int) 
 }
 
 // The tensor has a block of zeros, one of nearly denormal numbers, one of huge ones, and a short one.
-func TestAProgramExpandsToTheHostsNumbers(t *testing.T) {
+func TestAProgramExpandsToTheHostsNumbers_XLA(t *testing.T) {
 	test := func(t *testing.T, be *backend.Backend) {
 		for _, f := range []precision.Format{precision.BFloat16, precision.Float16, precision.Int8, precision.NF4} {
 			x := normal(7 * 43)
@@ -101,7 +101,7 @@ func BenchmarkDecode(b *testing.B) {
 	const out, in = 1536, 576
 	for _, bits := range []int{8, 4} {
 		b.Run(fmt.Sprint(bits), func(b *testing.B) {
-			decode := decoder(backendtest.CPU(b), precision.Quantized(bits), normal(out*in), out, in)
+			decode := decoder(backendtest.XLA(b), precision.Quantized(bits), normal(out*in), out, in)
 			_ = decode().Finalize()
 			for b.Loop() {
 				_ = decode().Finalize()

@@ -72,7 +72,7 @@ func (s setting) rates() rates {
 	}
 }
 
-func TestTheEstimateDescribesARealStep(t *testing.T) {
+func TestTheEstimateDescribesARealStep_XLA(t *testing.T) {
 	for _, tt := range []struct {
 		name, limit string
 		setting
@@ -110,7 +110,7 @@ func TestTheEstimateDescribesARealStep(t *testing.T) {
 }
 
 // A block's upload takes as long as its forward pass for all lanes, as for 8 billion parameters on H100s.
-func TestCopiesRunBesidePrograms(t *testing.T) {
+func TestCopiesRunBesidePrograms_XLA(t *testing.T) {
 	defer model.UseSmallBuckets()()
 
 	s := setting{machines: 1, lanes: 8, copy: 8}
@@ -139,7 +139,7 @@ func TestCopiesRunBesidePrograms(t *testing.T) {
 }
 
 // The forward pass either runs close behind a slow update, or begins after a fast one. The vocabulary is large enough for bfloat16.
-func TestTheOverlapChangesNoBit(t *testing.T) {
+func TestTheOverlapChangesNoBit_XLA(t *testing.T) {
 	defer model.UseSmallBuckets()()
 
 	spec := specOf(t, setting{lanes: 2}, `"vocab_size": 4096, "num_hidden_layers": 2`)
@@ -229,7 +229,7 @@ func estimateSecondStep(t *testing.T, spec job.Spec, s setting) Step {
 // run trains a job. It returns the first node's second step, all its spans, and the last digest.
 func run(t *testing.T, spec job.Spec, s setting) (step timeline.Span, spans []timeline.Span, digest string) {
 	testtool.Long(t)
-	host := backendtest.CPU(t)
+	host := backendtest.XLA(t)
 	data := randomTokens(t, s.unequal)
 
 	testtool.Bubble(t, func(t *testing.T) {

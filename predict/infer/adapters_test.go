@@ -115,7 +115,7 @@ func TestAnAdapterOfAnotherBaseIsRefused(t *testing.T) {
 
 // On each backend, adapters that use one session in turn answer the same each time, and
 // differ from each other.
-func TestAdaptersTakeTurns(t *testing.T) {
+func TestAdaptersTakeTurns_XLA(t *testing.T) {
 	_, base, adapters := twoAdapters(t)
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		models := openAll(t, be, base, adapters[:2]...)

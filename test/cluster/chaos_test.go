@@ -70,7 +70,7 @@ const (
 // A cluster trains two users' jobs at once while machines, links, disks and stored checkpoints
 // fail. Each job must give the bits of an undisturbed run, and must never stand still while a
 // majority of the coordinators and min_nodes machines are healthy.
-func TestChaos(t *testing.T) {
+func TestChaos_EachCommit(t *testing.T) {
 	if *minutes == 0 {
 		t.Skip("with -minutes only (make e2e SUITE=chaos)")
 	}

@@ -96,7 +96,7 @@ exec "$@"
 `
 
 // One command trains on three machines over ssh, and leaves only the cached program there.
-func TestLaunchOverSSH(t *testing.T) {
+func TestLaunchOverSSH_EachCommit(t *testing.T) {
 	c, recipe := setupLaunch(t)
 	ssh := c.sshd()
 	c.write("hosts", "# three machines\n127.0.0.2 slots=2\n127.0.0.3\nroot@127.0.0.4\n")

@@ -19,7 +19,7 @@ const (
 
 // Each subtest trains the same job in another way, and compares it with a run on one device from newly compiled programs.
 // The tests of offloading are in memory_test.go.
-func TestOneHash(t *testing.T) {
+func TestOneHash_EachCommit(t *testing.T) {
 	begin(t)
 	j := newJob(t, tiny("llama", oneKeyHead, wide, `"num_hidden_layers": 6`), tasks.CausalLM, "method=full", "max_steps=4")
 

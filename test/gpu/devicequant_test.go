@@ -23,7 +23,7 @@ func TestIntegersAreThoseOfTheHost(t *testing.T) {
 		kinds = kinds[:1]
 	}
 	for _, kind := range kinds {
-		newMachine(t, kind).runTest(binary, "TestIntegersAreThoseOfTheHost/xla")
+		newMachine(t, kind).runTest(binary, "TestIntegersAreThoseOfTheHost_XLA/xla")
 	}
 }
 
@@ -32,7 +32,7 @@ func TestADeviceSumsItsLanesAsTheHostWould(t *testing.T) {
 	notInShort(t)
 	begin(t)
 	needBF16(t)
-	newMachine(t, "h100").runTest(buildTests(t, "model"), "TestADeviceSumsItsLanesAsTheHostWould")
+	newMachine(t, "h100").runTest(buildTests(t, "model"), "TestADeviceSumsItsLanesAsTheHostWould_XLA")
 }
 
 // buildTests compiles the tests of a package, and returns the program's path.

@@ -331,7 +331,7 @@ var mutants = []mutant{
 	{"a-machine-is-one-node", "only the first device gets new weights", "engine/weights.go",
 		"range e.model.Pool.working() {",
 		"range e.model.Pool.working()[:1] {",
-		[]string{"cluster/node TestTestBatchPassesWithAnyWeights"}},
+		[]string{"cluster/node TestTestBatchPassesWithAnyWeights_XLA"}},
 	{"a-machine-is-one-node", "lanes that a device has added up are reused", "engine/step.go",
 		"s.engine.keepsLanesOpen() || !l.started || l.pass != nil",
 		"!l.started",

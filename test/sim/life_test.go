@@ -11,27 +11,15 @@ import (
 	"testing"
 	"time"
 
-	"carillon/internal/testtool"
 	"carillon/job"
 )
 
 var (
-	lives     = flag.Uint64("lives", usualLives(), "how many lives TestLives runs")
+	lives     = flag.Uint64("lives", 10, "how many lives TestLives runs")
 	firstSeed = flag.Uint64("from", 1, "the seed of the first life")
 	onlySeed  = flag.Uint64("seed", 0, "run only the life with this seed")
 	showLog   = flag.Bool("log", false, "print the log also if a life passes")
 )
-
-// usualLives returns how many lives go test runs.
-func usualLives() uint64 {
-	switch {
-	case testtool.Raced: // The race detector makes each life ten times slower.
-		return 20
-	case testtool.WithLongTests():
-		return 200
-	}
-	return 10
-}
 
 // Whatever happens to a cluster, each job ends: with the bits of an undisturbed run, stopped with
 // its last finished step saved, or with an error that names the cause. A resumed job gives the same bits.

@@ -42,7 +42,7 @@ func firstUnlessLong[T any](cases []T) []T {
 }
 
 // Nodes and the leading coordinator are killed, alone or in the same step, and a node joins.
-func TestSameBitsThroughDrills(t *testing.T) {
+func TestSameBitsThroughDrills_Race(t *testing.T) {
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t))
 	for _, drills := range firstUnlessLong([]string{

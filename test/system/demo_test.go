@@ -11,9 +11,9 @@ import (
 	"carillon/job"
 )
 
-// TestBits checks that the demo's recipe and base model give the same bits on the best available backend, and prints
+// TestBits_XLA checks that the demo's recipe and base model give the same bits on the best available backend, and prints
 // a table of hashes. make e2e SUITE=determinism runs it.
-func TestBits(t *testing.T) {
+func TestBits_XLA(t *testing.T) {
 	if !*bits {
 		t.Skip("takes ten minutes; run make e2e SUITE=determinism")
 	}

@@ -20,7 +20,7 @@ var fakeGPU = flag.Bool("fakegpu", false, "run all tests on the fake GPU (make e
 
 // randomLlama returns a job that trains a Llama from random weights in bf16. Its tokens are bytes.
 func randomLlama(t *testing.T, width, hidden, layers int, set ...string) job.Spec {
-	backendtest.CPU(t)
+	backendtest.XLA(t)
 	dir := t.TempDir()
 	if err := tokenizertest.Write(dir, "", 257, "</s>"); err != nil {
 		t.Fatal(err)
@@ -60,7 +60,7 @@ func onFakeGPU(t *testing.T, s job.Spec, memory int64, nodes int, drills string)
 }
 
 // The model has 71 million parameters, so its gradient has several buckets, and is quantized on the device.
-func TestOffloadingChangesNoBit(t *testing.T) {
+func TestOffloadingChangesNoBit_XLA(t *testing.T) {
 	testtool.Long(t)
 	const all, block = 1e9, 18e6 // These sizes are in bytes. The model has eight blocks.
 	base := checkSmallDevices(t, randomLlama(t, 1024, 1536, 8), all, 80e6, block)
@@ -93,7 +93,7 @@ func checkSmallDevices(t *testing.T, s job.Spec, all, work, block int64) string 
 	return res.Export
 }
 
-func TestBytesForAParameter(t *testing.T) {
+func TestBytesForAParameter_XLA(t *testing.T) {
 	needFakeGPU(t)
 
 	// The difference between a job of two steps and a job of one step excludes the test batch.
@@ -112,7 +112,7 @@ func TestBytesForAParameter(t *testing.T) {
 	}
 }
 
-func TestAStepMakesNoGarbageOfTheModelsSize(t *testing.T) {
+func TestAStepMakesNoGarbageOfTheModelsSize_XLA(t *testing.T) {
 	needFakeGPU(t)
 	for _, devices := range []int{1, 4} {
 		r := newRun(t, randomLlama(t, 1024, 1536, 8, "lanes=4", "save_steps=100", "max_steps=4"), 1, "")
@@ -135,7 +135,7 @@ func TestAStepMakesNoGarbageOfTheModelsSize(t *testing.T) {
 	}
 }
 
-func TestHalfABillionParametersInHalfAGigabyte(t *testing.T) {
+func TestHalfABillionParametersInHalfAGigabyte_XLA(t *testing.T) {
 	needFakeGPU(t)
 	if res, _, _ := onFakeGPU(t, randomLlama(t, 1536, 4096, 18), 5e8, 1, ""); res.Steps != 3 || res.Trainable < 5e8 {
 		t.Errorf("%d steps with %d parameters", res.Steps, res.Trainable)

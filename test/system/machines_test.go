@@ -63,9 +63,9 @@ func hostBytes(t *testing.T, res *run.Run) float64 {
 	return bytes
 }
 
-func TestAMachineIsOneNode(t *testing.T) {
+func TestAMachineIsOneNode_XLA(t *testing.T) {
 	testtool.Long(t)
-	backendtest.CPU(t)
+	backendtest.XLA(t)
 
 	s := spec(t, append([]string{"bf16=true"}, long...)...)
 	want := checkLayouts(t, s,
@@ -85,7 +85,7 @@ func TestAMachineIsOneNode(t *testing.T) {
 }
 
 // With a model of this size, the devices quantize their own lanes, one gradient bucket at a time.
-func TestMachinesTrainALargeModel(t *testing.T) {
+func TestMachinesTrainALargeModel_XLA(t *testing.T) {
 	needFakeGPU(t)
 	checkLayouts(t, randomLlama(t, 1024, 1536, 8, "lanes=4"),
 		layout{machines: 1, backend: "fakegpu:4"},

@@ -16,9 +16,9 @@ import (
 
 // On XLA, one node with gradient checkpointing gives the same bits as four nodes on one machine, one of which is
 // killed. The four nodes map the same file of weights.
-func TestSameBitsOnXLA(t *testing.T) {
+func TestSameBitsWithSharedWeights_XLA(t *testing.T) {
 	t.Parallel()
-	be := backendtest.CPU(t)
+	be := backendtest.XLA(t)
 	t.Logf("the backend is %s", be.Kind())
 
 	// q16 would reveal small differences. The job is long enough to inspect its processes.

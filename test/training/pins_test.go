@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -106,7 +107,7 @@ var pinnedJobs = []pinnedJob{
 	{"experts full", answers.on(mixture), forThreeNodes + " method=full"},
 }
 
-// forThreeNodes marks the jobs that TestPinnedAdaptersWithFaults trains, too.
+// forThreeNodes marks the jobs that TestPinnedAdaptersWithFaults_XLA trains, too.
 const forThreeNodes = "lanes=3 max_steps=6"
 
 // tiny returns the config.json of a model with two layers, and further keys.
@@ -156,7 +157,7 @@ func writePins(pins map[string]pin) {
 // Planning needs no XLA, so this half of the pins is checked by every go test.
 func TestPinnedPlans(t *testing.T) {
 	if *update {
-		t.Skip("TestPinnedAdapters updates all hashes")
+		t.Skip("TestPinnedAdapters_XLA_EachCommit updates all hashes")
 	}
 
 	pins := readPins()
@@ -182,13 +183,13 @@ func TestPinnedPlans(t *testing.T) {
 
 func pinnedEnv(t *testing.T) carillon.Env {
 	testtool.Long(t)
-	if be := backendtest.CPU(t); be.Kind() != backend.CPU {
+	if be := backendtest.XLA(t); be.Kind() != backend.CPU {
 		t.Skipf("the hashes are pinned for XLA on the CPU; the backend is %s", be.Why())
 	}
 	return carillon.Env{Backend: backend.CPU, Offline: true}
 }
 
-func TestPinnedAdapters(t *testing.T) {
+func TestPinnedAdapters_XLA_EachCommit(t *testing.T) {
 	onCPU := pinnedEnv(t)
 
 	var mu sync.Mutex
@@ -221,8 +222,28 @@ func TestPinnedAdapters(t *testing.T) {
 	}
 }
 
+// Two nodes, of which one is killed, give the hash of one node.
+func TestPinnedMethodsWithFaults_XLA_EachCommit(t *testing.T) {
+	onCPU := pinnedEnv(t)
+	pins := readPins()
+
+	for _, method := range job.Methods {
+		t.Run(method.Name, func(t *testing.T) {
+			t.Parallel()
+			i := slices.IndexFunc(pinnedJobs, func(j pinnedJob) bool { return j.name == "causal_lm "+method.Name })
+			if i < 0 {
+				t.Fatal("the method has no pinned job for causal_lm")
+			}
+
+			j := pinnedJobs[i]
+			j.set += " nodes=2"
+			checkWithDrills(t, onCPU, j, "kill=n2@2", pins[j.name].adapter)
+		})
+	}
+}
+
 // Three nodes, of which one is killed, give the hash of one node.
-func TestPinnedAdaptersWithFaults(t *testing.T) {
+func TestPinnedAdaptersWithFaults_XLA(t *testing.T) {
 	onCPU := pinnedEnv(t)
 	pins := readPins()
 	for _, j := range pinnedJobs {
@@ -242,12 +263,17 @@ func TestPinnedAdaptersWithFaults(t *testing.T) {
 			}
 
 			j.set += " nodes=3"
-			runner := carillon.Local{Drills: must(job.ParseDrills(drills)), Coordinators: 1}
-			r := must(carillon.Train(testtool.Context(t), onCPU, j.plan(t, onCPU), carillon.TrainOptions{Runner: runner, Answers: -1}))
-			if got, want := r.AdapterSHA256[:16], pins[j.name].adapter; got != want || len(r.Rosters) < 2 {
-				t.Errorf("hash %s after the rosters %q, want %s after at least two", got, r.Rosters, want)
-			}
+			checkWithDrills(t, onCPU, j, drills, pins[j.name].adapter)
 		})
+	}
+}
+
+// checkWithDrills trains a job with faults, which must change its roster, but not its hash.
+func checkWithDrills(t *testing.T, e carillon.Env, j pinnedJob, drills, want string) {
+	runner := carillon.Local{Drills: must(job.ParseDrills(drills)), Coordinators: 1}
+	r := must(carillon.Train(testtool.Context(t), e, j.plan(t, e), carillon.TrainOptions{Runner: runner, Answers: -1}))
+	if got := r.AdapterSHA256[:16]; got != want || len(r.Rosters) < 2 {
+		t.Errorf("hash %s after the rosters %q, want %s after at least two", got, r.Rosters, want)
 	}
 }
 
@@ -277,7 +303,7 @@ func checkGroupsWithFaults(t *testing.T, e carillon.Env, j pinnedJob, want strin
 }
 
 // A node that joins later never holds the state of step 0, but must still use that state as DPO's reference.
-func TestPinnedReferenceWithInitFrom(t *testing.T) {
+func TestPinnedReferenceWithInitFrom_XLA(t *testing.T) {
 	e := pinnedEnv(t)
 	train := func(recipe carillon.Recipe, drills string, changes ...string) *carillon.Run {
 		p := must(carillon.NewPlan(t.Context(), e, must(recipe.With(append(changes, "output_dir="+t.TempDir())...))))

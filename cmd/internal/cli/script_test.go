@@ -44,8 +44,8 @@ func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){"carillon": func() { Main(Carillon()) }})
 }
 
-// TestScripts runs the program as a user does, in separate processes.
-func TestScripts(t *testing.T) {
+// TestScripts_Race runs the program as a user does, in separate processes.
+func TestScripts_Race(t *testing.T) {
 	models, err := filepath.Abs(filepath.Join("..", "..", "..", "model", "testdata"))
 	if err != nil {
 		t.Fatal(err)
@@ -55,23 +55,12 @@ func TestScripts(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	programs := os.Getenv("PATH")
-	if testtool.Raced {
-		// Build a program without the race detector, since test/system runs the same processes with it.
-		dir := t.TempDir()
-		if out, err := testtool.Command(t, "go", "build", "-o", dir, "carillon/cmd/carillon").CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
-		}
-		programs = dir + string(filepath.ListSeparator) + programs
-	}
-
 	hubtest.Start(t) // This also keeps the scripts from reaching the real Hub.
 	testscript.Run(t, testscript.Params{
 		Dir: filepath.Join("testdata", "script"),
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("MODELS", models) // small models of each family
 			env.Setenv("DATA", data)     // small datasets
-			env.Setenv("PATH", programs)
 			env.Setenv("HF_ENDPOINT", os.Getenv("HF_ENDPOINT"))
 			env.Setenv("HF_HOME", filepath.Join(env.WorkDir, "huggingface"))
 			return nil

@@ -10,7 +10,7 @@ import (
 	"carillon/train"
 )
 
-func TestStatusLine(t *testing.T) {
+func TestStatusLine_Race(t *testing.T) {
 	at := func(step uint64) run.Status {
 		m := train.Metrics{StepInfo: train.StepInfo{Step: step}, Loss: 0.5, TokensPerSecond: 4}
 		return run.Status{Steps: 120, Step: &m, ValidationLoss: new(0.5), Unit: "examples"}
@@ -28,7 +28,7 @@ func TestStatusLine(t *testing.T) {
 }
 
 // A pipe gets repeated status lines for a long activity, and none for a short one.
-func TestAPipeIsNotSilentForLong(t *testing.T) {
+func TestAPipeIsNotSilentForLong_Race(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
 		v := newView(&out)
@@ -48,7 +48,7 @@ func TestAPipeIsNotSilentForLong(t *testing.T) {
 	})
 }
 
-func TestAPipeGetsEachEvaluationOnce(t *testing.T) {
+func TestAPipeGetsEachEvaluationOnce_Race(t *testing.T) {
 	var out strings.Builder
 	v := newView(&out)
 	defer v.end()

@@ -30,9 +30,9 @@ func report(t *testing.T, name string) (string, error) {
 	return lines.String(), err
 }
 
-func TestTheFakeGPUPasses(t *testing.T) {
+func TestTheFakeGPUPasses_XLA(t *testing.T) {
 	testtool.Long(t)
-	backendtest.CPU(t)
+	backendtest.XLA(t)
 	t.Setenv(backend.MemoryEnv, "100MB")
 	got, err := report(t, backend.FakeGPU+":2")
 
@@ -49,9 +49,9 @@ func TestTheFakeGPUPasses(t *testing.T) {
 }
 
 // The test uses the CPU's plugin as a GPU plugin that lacks cuDNN.
-func TestADeviceWithoutFlashAttention(t *testing.T) {
+func TestADeviceWithoutFlashAttention_XLA(t *testing.T) {
 	testtool.Long(t)
-	backendtest.CPU(t)
+	backendtest.XLA(t)
 	plugin, err := backend.Install(t.Context(), backend.Options{Offline: true})
 	if err != nil {
 		t.Fatal(err)

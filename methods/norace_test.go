@@ -1,5 +1,0 @@
-//go:build !race
-
-package methods_test
-
-const raceDetector = false
