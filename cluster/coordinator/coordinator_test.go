@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
-	testtool.Overlap(8)
+	testtool.Overlap(24)
 
 	// Raft abandons the futures that are queued at its shutdown, and nothing can end a wait for one.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("carillon/cluster/ledger.(*Ledger).await.func1"))

@@ -20,6 +20,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	testtool.Overlap(12)
+
 	// Raft abandons the futures that are queued at its shutdown, and nothing can end a wait for one.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("carillon/cluster/ledger.(*Ledger).await.func1"))
 }

@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 		runChild(job.NodeID(id))
 		return
 	}
-	testtool.Overlap(4)
+	testtool.Overlap(8)
 	goleak.VerifyTestMain(m)
 }
 

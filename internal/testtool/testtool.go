@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -36,6 +37,14 @@ func Build(t testing.TB, module, pkg string) string {
 		t.Skipf("%s is not available: %v", path.Base(pkg), err)
 	}
 	return program
+}
+
+// quickBuild are the flags that build a server quickly: its own code and its dependencies are neither optimized nor given
+// debug information. The standard library keeps the flags of the tests, and so comes from the build cache.
+var quickBuild = []string{
+	"-race=false",
+	"-gcflags=github.com/...=-N -l -dwarf=false",
+	"-ldflags=-s -w",
 }
 
 func build(module, pkg string) (string, error) {
@@ -68,17 +77,18 @@ func build(module, pkg string) (string, error) {
 	if _, err := os.Stat(program); err == nil {
 		return program, nil
 	}
-	if _, err := runCommand(tools, "go", "build", "-o", program+".new", module+"/"+pkg); err != nil {
+	arguments := slices.Concat([]string{"build"}, quickBuild, []string{"-o", program + ".new", module + "/" + pkg})
+	if _, err := runCommand(tools, "go", arguments...); err != nil {
 		return "", err
 	}
 	return program, os.Rename(program+".new", program)
 }
 
-// runCommand runs a command with cgo disabled, and returns its output.
+// runCommand runs a command, and returns its output.
 func runCommand(dir, name string, args ...string) (string, error) {
 	cmd := exec.Command(name, args...)
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	cmd.Env = append(os.Environ(), "GOGC=400") // The compiler is faster with more memory.
 	out, err := cmd.Output()
 
 	var exit *exec.ExitError
@@ -98,7 +108,7 @@ func SkipWithout(t testing.TB, what, why string) {
 	t.Skipf("%s is not available: %s", what, why)
 }
 
-// LongEnv is an environment variable. If it is set, the long tests run, too. `make check` and CI set it.
+// LongEnv is an environment variable. If it is set, the long tests run, too. `make test LONG=1` and CI set it.
 const LongEnv = "CARILLON_LONG_TESTS"
 
 // WithLongTests reports whether LongEnv is set.
@@ -108,7 +118,7 @@ func WithLongTests() bool { return os.Getenv(LongEnv) != "" }
 func Long(t testing.TB) {
 	t.Helper()
 	if !WithLongTests() {
-		t.Skip("it takes long: set " + LongEnv + "=1, or run make check")
+		t.Skip("it takes long: set " + LongEnv + "=1, or run make test LONG=1")
 	}
 }
 
