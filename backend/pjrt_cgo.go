@@ -62,6 +62,7 @@ import "C"
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"runtime"
 	"sync"
 	"unsafe"
@@ -228,7 +229,9 @@ func (p *plugin) describe(device *pjrt.Device) (model string, memory int64) {
 	return model, memory
 }
 
-func handleOf(device *pjrt.Device) unsafe.Pointer { return *field[unsafe.Pointer](device, "cDevice") }
+func handleOf(device *pjrt.Device) unsafe.Pointer {
+	return handleIn(reflect.ValueOf(device), "cDevice", "PJRT_Device")
+}
 
 // allocator is XLA's allocator for a GPU. It implements offload.Allocator.
 type allocator struct {

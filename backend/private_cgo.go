@@ -32,13 +32,7 @@ func (b *Backend) xla() (*xla.Backend, bool) {
 // CanView reports whether the backend can compute on existing host memory without copying it, which View needs.
 func (b *Backend) CanView() bool {
 	be, ok := b.xla()
-	if !ok || b.Kind() != CPU || !be.HasSharedBuffers() {
-		return false
-	}
-
-	return hasField[xla.Backend, *pjrt.Client]("client") &&
-		hasField[xla.Buffer, *pjrt.Buffer]("pjrtBuffer") &&
-		hasField[xla.Buffer, *xla.Backend]("backend")
+	return ok && b.Kind() == CPU && be.HasSharedBuffers()
 }
 
 // View returns a buffer with the given shape that shares the memory of x. x must be
@@ -76,8 +70,8 @@ func (b *Backend) ProgramID(x compute.Executable) uintptr {
 	case externalExecutable:
 		return x.ProgramID()
 	case *xla.Executable:
-		wrapper := reflect.ValueOf(loadedOf(x)).Elem().FieldByName("wrapper")
-		return wrapper.Elem().FieldByName("c").Pointer()
+		wrapper := fieldValue(reflect.ValueOf(loadedOf(x)), "wrapper")
+		return uintptr(handleIn(wrapper, "c", "PJRT_LoadedExecutable"))
 	}
 	return 0
 }
@@ -110,17 +104,6 @@ func innermost(x compute.Executable) compute.Executable {
 
 func loadedOf(x *xla.Executable) *pjrt.LoadedExecutable {
 	return *field[*pjrt.LoadedExecutable](x, "exec")
-}
-
-// hasField reports whether Struct has a field with the given name and the type Field.
-func hasField[Struct, Field any](name string) bool {
-	f, ok := reflect.TypeFor[Struct]().FieldByName(name)
-	return ok && f.Type == reflect.TypeFor[Field]()
-}
-
-// field returns a pointer to a struct's field, exported or not. It does not check that the field has type Field.
-func field[Field any](in any, name string) *Field {
-	return (*Field)(unsafe.Pointer(reflect.ValueOf(in).Elem().FieldByName(name).UnsafeAddr()))
 }
 
 // Alias makes XLA write the output with the given index into the memory of a parameter of equal shape. The caller
