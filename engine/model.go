@@ -26,6 +26,35 @@ type Model struct {
 	Compiling func() bool
 }
 
+// Residency says what a lane keeps on its device while the device computes other lanes of the step.
+type Residency int
+
+const (
+	// KeepsNothing means that a lane runs from start to end on the next free device, and leaves its gradient on the host.
+	KeepsNothing Residency = iota
+	// KeepsGradient means that a lane runs from start to end, and its gradient then waits on the device to be quantized.
+	KeepsGradient
+	// KeepsActivations means that a lane pauses after its forward pass, or between two buckets of its backward pass.
+	KeepsActivations
+)
+
+// LaneResidency returns what each lane keeps on its device, for a Model with these properties. The engine and all predictions
+// of its memory and time follow this rule.
+func LaneResidency(buckets Buckets, quantizesOnDevice, hasBatchLoss bool) Residency {
+	switch {
+	case buckets.Count() > 1 || hasBatchLoss:
+		return KeepsActivations
+	case quantizesOnDevice:
+		return KeepsGradient
+	default:
+		return KeepsNothing
+	}
+}
+
+func (m Model) laneResidency() Residency {
+	return LaneResidency(m.Buckets, m.QuantizesOnDevice, m.BatchLoss != nil)
+}
+
 // Buckets divides the flat vector into gradient buckets, in the order of the forward pass: bucket i is [b[i], b[i+1]). The
 // backward pass computes one bucket's gradient at a time, the last one first.
 type Buckets []int

@@ -60,11 +60,8 @@ func (e *Engine) Begin(number uint64, lanes []int) *Step {
 	return e.step
 }
 
-// keepsLanesOpen reports whether all lanes of a step are on their devices at the same time. Otherwise a lane runs from start to
-// end on the next device that is free, and leaves its whole gradient on the host.
-func (e *Engine) keepsLanesOpen() bool {
-	return e.model.Buckets.Count() > 1 || e.model.QuantizesOnDevice || e.model.BatchLoss != nil
-}
+// keepsLanesOpen reports whether each lane stays on one device until the step ends.
+func (e *Engine) keepsLanesOpen() bool { return e.model.laneResidency() != KeepsNothing }
 
 func (e *Engine) takeGradient() *allreduce.Gradient {
 	if len(e.spare) == 0 {
@@ -152,7 +149,7 @@ func (s *Step) forward(ctx context.Context, bucket int) error {
 }
 
 // Prepare works ahead: it takes up to Engine.Concurrency lanes that have not started, and computes them as far as
-// is possible without the other nodes. It returns false if all lanes had already started.
+// is possible without the other nodes. It returns false if no further lane can start.
 func (s *Step) Prepare(ctx context.Context) (more bool, err error) {
 	e := s.engine
 	last := e.model.Buckets.Count() - 1
@@ -160,6 +157,11 @@ func (s *Step) Prepare(ctx context.Context) (more bool, err error) {
 
 	waiting := slices.DeleteFunc(slices.Clone(s.lanes), func(l *lane) bool { return l.started })
 	next := waiting[:min(len(waiting), e.Concurrency())]
+
+	// A prepared lane stops after its forward pass, but a device only has room for the activations of one such lane.
+	if e.model.laneResidency() == KeepsGradient && len(waiting) < len(s.lanes) {
+		return false, nil
+	}
 
 	err = s.run(ctx, next, func(l *lane) error {
 		if e.keepsLanesOpen() {

@@ -14,7 +14,7 @@ import (
 )
 
 // newEngine returns an engine with one device and one bucket. Lane 0 of its first step has 256 tokens, and lanes 1 and 2 have 8.
-func newEngine(t *testing.T, before func(enginetest.Call)) *engine.Engine {
+func newEngine(t *testing.T, before func(enginetest.Call), changes ...func(*engine.Model)) *engine.Engine {
 	var examples []shard.Example
 	for _, length := range []int{256, 8, 8} {
 		examples = append(examples, shard.Example{Tokens: slices.Repeat([]int32{1}, length)})
@@ -36,7 +36,12 @@ func newEngine(t *testing.T, before func(enginetest.Call)) *engine.Engine {
 		return nil
 	}
 
-	return engine.New(enginetest.Model(d.Buckets, d), engine.Config{
+	m := enginetest.Model(d.Buckets, d)
+	for _, change := range changes {
+		change(&m)
+	}
+
+	return engine.New(m, engine.Config{
 		Data:     data,
 		Sampler:  shard.Sampler{Lanes: 3, MicroBatch: 1, Buckets: []int{8, 256}},
 		Progress: func() {},
@@ -85,5 +90,28 @@ func TestARepeatedStepComputesOnlyItsNewLanes(t *testing.T) {
 	timing := compute(t, e, 1, 2)
 	if started != 3 || timing.Lanes != 0 {
 		t.Errorf("%d lanes were started, with the timing %+v; want 3, and no timing", started, timing)
+	}
+}
+
+// A device that quantizes one bucket has room for the activations of one lane, and a prepared lane keeps them.
+func TestWorkingAheadHoldsNoMoreThanAStep(t *testing.T) {
+	for quantizes, want := range map[bool]int{false: 3, true: 1} {
+		started := 0
+		count := func(c enginetest.Call) {
+			if c == enginetest.Start {
+				started++
+			}
+		}
+		step := newEngine(t, count, func(m *engine.Model) { m.QuantizesOnDevice = quantizes }).Begin(0, []int{0, 1, 2})
+
+		for more := true; more; {
+			var err error
+			if more, err = step.Prepare(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if started != want {
+			t.Errorf("quantizes on the device: %v; %d lanes were prepared, want %d", quantizes, started, want)
+		}
 	}
 }

@@ -54,17 +54,24 @@ var hostQuantizationLimit = 1 << 25
 func UseSmallBuckets() (restore func()) {
 	single := singleBucketLimit
 	size := bucketSize
-	limit := hostQuantizationLimit
+	restoreLimit := UseDeviceQuantization()
 
 	singleBucketLimit = 0
 	bucketSize = 1
-	hostQuantizationLimit = 0
 
 	return func() {
 		singleBucketLimit = single
 		bucketSize = size
-		hostQuantizationLimit = limit
+		restoreLimit()
 	}
+}
+
+// UseDeviceQuantization is like UseSmallBuckets, but leaves the gradient in one bucket, as for 33 to 67 million trainable
+// parameters.
+func UseDeviceQuantization() (restore func()) {
+	limit := hostQuantizationLimit
+	hostQuantizationLimit = 0
+	return func() { hostQuantizationLimit = limit }
 }
 
 // QuantizesOnDevice reports whether gradients are quantized on the device (Backward.Keep and devicequant.Quantize)

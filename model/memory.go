@@ -6,10 +6,12 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/allreduce"
 	"carillon/backend"
 	"carillon/engine"
 	"carillon/job/tasks"
 	"carillon/model/cost"
+	"carillon/model/devicequant"
 	"carillon/model/precision"
 	"carillon/shard"
 )
@@ -49,19 +51,55 @@ func (s *Session) GradientMemory(settings Settings) (Memory, error) {
 	return m, err
 }
 
-// KeepsLanesOpen reports whether all lanes of a step are on their devices at once, because their gradients are summed there, or
-// one bucket at a time.
-func (m Memory) KeepsLanesOpen() bool { return m.Quantizes || m.Buckets.Count() > 1 }
+// LaneResidency returns what each lane of a job keeps on its device while the device computes other lanes.
+func (m Memory) LaneResidency(s Settings) engine.Residency {
+	return engine.LaneResidency(m.Buckets, m.Quantizes, s.TaskType.Groups().InBatch)
+}
 
-// onOneDevice returns the bytes that one device needs to compute all lanes of a step.
-func (m Memory) onOneDevice(s Settings) int64 {
-	lanes := int64(s.Lanes)
+// StepMemory is what one device holds at the peak of a step, in bytes.
+type StepMemory struct {
+	Weights     int64
+	Gradients   int64 // the gradients that wait for a later bucket, or to be quantized or downloaded
+	Activations int64 // the intermediate results of the running lane, and those that the paused lanes keep
+}
 
-	bytes := m.Frozen + m.Trained + m.Activations + lanes*m.LaneBucket
-	if m.KeepsLanesOpen() || s.TaskType.Groups().InBatch {
-		bytes += (lanes - 1) * (m.Kept + m.Tied)
+// Total returns the sum of all parts.
+func (m StepMemory) Total() int64 { return m.Weights + m.Gradients + m.Activations }
+
+// StepPeak returns what a device holds while it computes the given number of a step's lanes, one at a time. The memory check,
+// the estimate of a step's time and the default of gradient checkpointing all use it, so a change here can change bits.
+func (m Memory) StepPeak(s Settings, lanes int) StepMemory {
+	others := int64(lanes - 1)
+	held := StepMemory{
+		Weights:     m.Frozen + m.Trained,
+		Gradients:   int64(lanes) * m.LaneBucket,
+		Activations: m.Activations,
 	}
-	return bytes
+
+	if m.LaneResidency(s) == engine.KeepsActivations {
+		held.Activations += others * m.Kept
+	}
+
+	if m.Buckets.Count() > 1 {
+		// Tied weights, such as shared input and output embeddings, get gradients in several buckets, so each lane keeps
+		// their partial gradient. That of the running lane is counted among its activations.
+		held.Gradients += others * m.Tied
+
+		if m.Quantizes {
+			// The previous bucket's quantized sum stays on the device while it is copied to the host.
+			held.Gradients += m.Bucket / 4 * s.sumBytes(lanes)
+		}
+	}
+	return held
+}
+
+// sumBytes returns the bytes of each value in the quantized sum of the given number of lanes.
+func (s Settings) sumBytes(lanes int) int64 {
+	q, err := allreduce.NewQuantizer(allreduce.Codec(s.Compression), s.Lanes)
+	if err != nil {
+		return 4 // No sum is wider than int32. Package recipe reports the invalid setting.
+	}
+	return int64(devicequant.SumBytes(q, lanes))
 }
 
 // memoryAt is GradientMemory for rows of one padded length.

@@ -13,6 +13,7 @@ type Settings struct {
 	job.Objective
 	job.Tuning
 	job.Batching
+	job.AllReduce
 
 	// DeviceDefaults apply where the recipe leaves bf16 or gradient_checkpointing unset. ForBackend chooses them.
 	DeviceDefaults job.DeviceSettings
@@ -34,6 +35,7 @@ func SettingsOf(spec job.Spec) Settings {
 		Objective:        spec.Objective,
 		Tuning:           spec.Tuning,
 		Batching:         spec.Batching,
+		AllReduce:        spec.AllReduce,
 		Mixed:            spec.Mixed,
 		LearningRate:     spec.LearningRate,
 		HeadLearningRate: spec.HeadLearningRate,

@@ -122,7 +122,7 @@ func (j setup) step() steptime.Step {
 		Quantizer:    quantizer,
 		Algorithm:    algorithm,
 		Memory:       m.Base.Memory,
-		LaneGradient: m.LaneGradient(),
+		Settings:     m.Settings,
 		DeviceMemory: m.DeviceMemory,
 	}, j.Machines)
 }

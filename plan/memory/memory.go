@@ -14,7 +14,6 @@ import (
 	"carillon/cluster/node"
 	"carillon/job"
 	"carillon/model"
-	"carillon/model/devicequant"
 	"carillon/train"
 )
 
@@ -90,8 +89,6 @@ func (j Plan) nodeMemory(nodes int) Node {
 	lanes := (j.Lanes + nodes - 1) / nodes
 	devices := max(1, j.Devices)
 	lanesPerDevice := (lanes + devices - 1) / devices
-	onHost, _ := j.gradientBytes(int64(lanes))
-	_, onDevice := j.gradientBytes(int64(lanesPerDevice))
 
 	n := Node{
 		{Name: "program", Host: j.ProgramBytes()},
@@ -100,8 +97,8 @@ func (j Plan) nodeMemory(nodes int) Node {
 		{Name: "optimizer moments", Host: 2 * paramBytes, Hint: smaller},
 		{
 			Name:   "gradients of " + english.Plural(lanes, "lane", ""),
-			Host:   onHost,
-			Device: onDevice,
+			Host:   j.gradientsOnHost(lanes),
+			Device: m.StepPeak(j.Settings, lanesPerDevice).Gradients,
 			Hint:   "fewer lanes with a larger micro_batch_size, or method lora",
 		},
 		{Name: "gradient sums", Host: j.sumBytes(paramBytes, m.Bucket, nodes), Hint: smaller},
@@ -133,45 +130,19 @@ func (j Plan) frozenHint() string {
 	return "load_in_4bit: true, or a smaller base_model"
 }
 
-// gradientBytes returns the memory of the lanes' unquantized gradients. Each lane must keep its current gradient
-// bucket until all nodes have agreed on the quantization scale.
-//
-// These buckets are normally on the host. If the device quantizes them, they stay on the device, in its own
-// precision, and the host needs at most one bucket per device.
-func (j Plan) gradientBytes(lanes int64) (host, device int64) {
+// gradientsOnHost returns the host memory of the lanes' unquantized gradients. Each lane must keep its current gradient
+// bucket until all nodes have agreed on the quantization scale. If the device quantizes them, they stay there.
+func (j Plan) gradientsOnHost(lanes int) int64 {
 	m := j.Base.Memory
-	devices := int64(max(1, j.Devices))
 
-	if m.Buckets.Count() > 1 {
-		// Tied weights, such as shared input and output embeddings, get gradients at several points of the backward
-		// pass, so each lane keeps their partial gradient on the device between buckets. One lane is subtracted, because
-		// the running lane's copy is already counted among its activations.
-		device = (lanes - 1) * m.Tied
-	}
-
+	buckets := 0
 	if !m.Quantizes {
-		host = lanes * m.Bucket
-		if backend.IsDevice(j.Kind) {
-			host += devices * m.Bucket // Each device adds a download buffer.
-		}
-		return host, device
+		buckets = lanes
 	}
-
-	device += lanes * m.LaneBucket
-
-	if m.Buckets.Count() > 1 {
-		// The previous bucket's quantized sum also stays on the device while it is being copied to the host.
-		q, _ := allreduce.NewQuantizer(allreduce.Codec(j.Compression), j.Lanes) // Package recipe has validated the codec.
-		device += m.Bucket / 4 * int64(devicequant.SumBytes(q, int(lanes)))
+	if m.Quantizes || backend.IsDevice(j.Kind) {
+		buckets += max(1, j.Devices) // Each device has a download buffer.
 	}
-	return devices * m.Bucket, device
-}
-
-// LaneGradient returns the device memory that each further lane takes for its gradient.
-func (j Plan) LaneGradient() int64 {
-	_, one := j.gradientBytes(1)
-	_, two := j.gradientBytes(2)
-	return two - one
+	return int64(buckets) * m.Bucket
 }
 
 // offloaded returns how many of the needed bytes do not fit on a device of the given capacity, and move to the host.
@@ -225,31 +196,30 @@ func (j Plan) deviceWeights() int64 {
 	return j.Base.Memory.Trained
 }
 
-// activationBytes returns the memory of activations. It counts the lanes that run at the same time and, if the gradient
-// is computed in buckets, the activations that the other lanes keep until the last bucket.
+// activationBytes returns the memory of the activations on a device with the given number of lanes.
 func (j Plan) activationBytes(lanes int) int64 {
 	m := j.Base.Memory
-	running := int64(1)
-	if j.Kind == backend.CPU {
-		running = int64(max(1, min(lanes, j.Threads)))
-	}
-
-	// With in-batch negatives, each lane keeps its activations until all lanes have finished their forward pass.
-	// This is not counted on a CPU, which frees them if memory is short.
-	keepsForNegatives := j.TaskType.Groups().InBatch && backend.IsDevice(j.Kind)
-	keptByOthers := int64(0)
-	if m.Buckets.Count() > 1 || keepsForNegatives {
-		keptByOthers = (int64(lanes) - running) * m.Kept
-	}
-
-	switch {
-	case j.Kind == backend.Go:
-		return m.Unfused + keptByOthers
-	case backend.IsDevice(j.Kind):
+	if backend.IsDevice(j.Kind) {
 		// Fragmentation is not counted, because on a device it only causes more offloading.
-		return m.Activations + keptByOthers + j.workspace()
+		return m.StepPeak(j.Settings, lanes).Activations + j.workspace()
 	}
-	return int64(fragmentation * float64(running*m.Activations+keptByOthers))
+
+	// The lanes of a single bucket pause only for in-batch negatives. On the host they then free their activations if
+	// memory is short, so only the running lanes count.
+	running := 1
+	if j.Kind == backend.CPU {
+		running = max(1, min(lanes, j.Threads))
+	}
+	if m.Buckets.Count() <= 1 {
+		lanes = running
+	}
+
+	// StepPeak counts one running lane, and a CPU runs one on each thread.
+	bytes := int64(running-1)*m.Activations + m.StepPeak(j.Settings, lanes-running+1).Activations
+	if j.Kind == backend.Go {
+		return bytes - m.Activations + m.Unfused
+	}
+	return int64(fragmentation * float64(bytes))
 }
 
 // sumBytes returns the memory of the all-reduce:
@@ -296,7 +266,6 @@ const garbageFactor = 1.5
 // one to see what the job would need with another value.
 type Plan struct {
 	model.Settings
-	job.AllReduce
 	SaveSteps       int
 	Nodes, MinNodes int
 
@@ -313,7 +282,6 @@ type Plan struct {
 func NewPlan(spec job.Spec, base model.Facts) Plan {
 	return Plan{
 		Settings:  model.SettingsOf(spec),
-		AllReduce: spec.AllReduce,
 		SaveSteps: spec.SaveSteps,
 		Nodes:     spec.Nodes,
 		MinNodes:  spec.MinNodes,

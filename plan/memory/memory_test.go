@@ -28,8 +28,8 @@ func plan(trained int64) memory.Plan {
 		Settings: model.Settings{
 			Tokenization: job.Tokenization{SequenceLen: 64},
 			Batching:     job.Batching{Lanes: 9, MicroBatchSize: 2, MaxSteps: 100, LengthBuckets: []int{64}},
+			AllReduce:    job.AllReduce{Compression: "q8"},
 		},
-		AllReduce: job.AllReduce{Compression: "q8"},
 		SaveSteps: 10,
 		Nodes:     3,
 		MinNodes:  1,

@@ -3,6 +3,7 @@ package steptime
 import (
 	"slices"
 
+	"carillon/engine"
 	"carillon/model/cost"
 	"carillon/train/roster"
 )
@@ -32,7 +33,7 @@ func (r rates) place(j Job, lanes []lane) (devices [][]lane) {
 
 		for i, number := range ofMachine {
 			device := slices.Index(seconds, slices.Min(seconds)) // the next device that is free
-			if j.Memory.KeepsLanesOpen() {
+			if j.Memory.LaneResidency(j.Settings) != engine.KeepsNothing {
 				device = snake(i, len(placed))
 			}
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"carillon/backend/offload"
+	"carillon/engine"
 )
 
 // offloading is what a device copies in a step because its memory is too small.
@@ -22,22 +23,29 @@ func (r rates) offloading(j Job, lanes []lane) (o offloading) {
 		return o
 	}
 
+	// Lanes that pause share the device with each other's activations.
 	atOnce := 1
-	if j.Memory.KeepsLanesOpen() {
+	if j.Memory.LaneResidency(j.Settings) == engine.KeepsActivations {
 		atOnce = len(lanes)
 	}
 
+	begun := 0
 	for open := range slices.Chunk(lanes, atOnce) {
-		var saved, workspace, forward, backward float64
+		begun += len(open)
+		held := j.Memory.StepPeak(j.Settings, begun)
+
+		// The activations are those of the lanes' own lengths, whereas StepPeak assumes the longest rows.
+		saved := float64(held.Gradients)
+		var workspace, forward, backward float64
 		for _, l := range open {
-			saved += float64(l.Saved + j.LaneGradient)
+			saved += float64(l.Saved)
 			workspace = max(workspace, float64(l.Workspace))
 			forward += sum(l.forward)
 			backward += sum(l.backward)
 		}
 
 		frozen := float64(j.Memory.Frozen)
-		weights := frozen + float64(j.Memory.Trained)
+		weights := float64(held.Weights)
 		room := float64(offload.Budget(j.DeviceMemory)) - workspace - weights
 
 		// These are the fractions of the activations and of the weights that do not fit.

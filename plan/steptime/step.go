@@ -22,7 +22,7 @@ type Job struct {
 	Algorithm allreduce.Algorithm
 
 	Memory       model.Memory
-	LaneGradient int64 // the bytes of a lane's gradient that wait on its device for the other lanes
+	Settings     model.Settings
 	DeviceMemory int64 // the usable bytes of a device; 0 means no limit
 }
 

@@ -55,6 +55,18 @@ type setting struct {
 	memory  int64   // bytes of each device; 0 means no limit
 	lora    bool    // whether the job trains LoRA, with one gradient bucket
 	unequal bool    // whether three of four rows have 4 tokens instead of 16
+
+	quantizes bool // whether the device quantizes LoRA's gradient
+}
+
+// useBuckets gives the job its gradient buckets until the test ends.
+func (s setting) useBuckets(t *testing.T) {
+	switch {
+	case !s.lora:
+		t.Cleanup(model.UseSmallBuckets())
+	case s.quantizes:
+		t.Cleanup(model.UseDeviceQuantization())
+	}
 }
 
 func (s setting) rates() rates {
@@ -89,14 +101,16 @@ func TestTheEstimateDescribesARealStep_XLA(t *testing.T) {
 		{"LoRA, unequal rows", Computing, setting{lora: true, machines: 1, devices: 4, lanes: 4, copy: 1, kernels: 20, unequal: true}},
 		{"LoRA, offloaded activations", Copies, setting{lora: true, machines: 1, lanes: 4, copy: 20, kernels: 2, memory: 800e3}},
 		{"LoRA, offloaded weights", Copies, setting{lora: true, machines: 1, lanes: 4, copy: 20, kernels: 2, memory: 400e3}},
+		{
+			"LoRA, quantized on a device with room for one lane", Computing,
+			setting{lora: true, quantizes: true, machines: 1, lanes: 4, copy: 20, kernels: 2, memory: 1500e3},
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if !tt.lora {
-				defer model.UseSmallBuckets()()
-			}
+			tt.useBuckets(t)
 
 			spec := specOf(t, tt.setting)
-			step, _, _ := run(t, spec, tt.setting)
+			step := run(t, spec, tt.setting).step
 			real := (step.End - step.Begin).Seconds()
 
 			estimate := estimateSecondStep(t, spec, tt.setting)
@@ -109,12 +123,49 @@ func TestTheEstimateDescribesARealStep_XLA(t *testing.T) {
 	}
 }
 
+// The comparison leaves out what does not depend on the lanes, such as XLA's temporary memory.
+func TestEachLaneTakesThePredictedMemory_XLA(t *testing.T) {
+	for name, s := range map[string]setting{
+		"a lane keeps nothing":         {lora: true},
+		"a lane keeps its gradient":    {lora: true, quantizes: true},
+		"a lane keeps its activations": {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s.useBuckets(t)
+			s.machines = 1
+			s.copy = 1
+
+			memoryWith := func(lanes int) (real, predicted int64) {
+				s.lanes = lanes
+				spec := specOf(t, s)
+				settings := model.SettingsOf(spec)
+
+				memory, err := model.MemoryOn(backend.FakeGPU, settings)
+				check(t, err)
+				return run(t, spec, s).peak, memory.StepPeak(settings, lanes).Total()
+			}
+
+			realOfFew, predictedOfFew := memoryWith(4)
+			realOfMany, predictedOfMany := memoryWith(8)
+			real := float64(realOfMany - realOfFew)
+			predicted := float64(predictedOfMany - predictedOfFew)
+
+			t.Logf("four more lanes take %.0f bytes, and %.0f are predicted", real, predicted)
+			if !(math.Abs(predicted-real) <= 0.15*real) {
+				t.Error("want the same within 15 %")
+			}
+		})
+	}
+}
+
 // A block's upload takes as long as its forward pass for all lanes, as for 8 billion parameters on H100s.
 func TestCopiesRunBesidePrograms_XLA(t *testing.T) {
 	defer model.UseSmallBuckets()()
 
 	s := setting{machines: 1, lanes: 8, copy: 8}
-	step, spans, _ := run(t, specOf(t, s), s)
+	r := run(t, specOf(t, s), s)
+	step := r.step
+	spans := r.spans
 
 	var copying, hidden time.Duration
 	for _, c := range spans {
@@ -145,8 +196,8 @@ func TestTheOverlapChangesNoBit_XLA(t *testing.T) {
 	spec := specOf(t, setting{lanes: 2}, `"vocab_size": 4096, "num_hidden_layers": 2`)
 	spec.BF16 = new(true)
 
-	_, _, behind := run(t, spec, setting{machines: 1, copy: 1, update: 100})
-	_, _, after := run(t, spec, setting{machines: 2, copy: 100})
+	behind := run(t, spec, setting{machines: 1, copy: 1, update: 100}).digest
+	after := run(t, spec, setting{machines: 2, copy: 100}).digest
 	if behind != after {
 		t.Errorf("the digests are %s and %s", behind, after)
 	}
@@ -218,16 +269,22 @@ func estimateSecondStep(t *testing.T, spec job.Spec, s setting) Step {
 		Quantizer:    quantizerOf(t, spec),
 		Algorithm:    allreduce.TwoShot,
 		Memory:       memory,
+		Settings:     model.SettingsOf(spec),
 		DeviceMemory: s.memory,
-	}
-	if memory.Quantizes {
-		j.LaneGradient = memory.Bucket
 	}
 	return r.meanStep(j)
 }
 
-// run trains a job. It returns the first node's second step, all its spans, and the last digest.
-func run(t *testing.T, spec job.Spec, s setting) (step timeline.Span, spans []timeline.Span, digest string) {
+// result describes the first node of a job that has ended.
+type result struct {
+	step   timeline.Span // the second step
+	spans  []timeline.Span
+	digest string
+	peak   int64 // the most bytes that its first device held during training
+}
+
+// run trains a job.
+func run(t *testing.T, spec job.Spec, s setting) (r result) {
 	testtool.Long(t)
 	host := backendtest.XLA(t)
 	data := randomTokens(t, s.unequal)
@@ -243,6 +300,9 @@ func run(t *testing.T, spec job.Spec, s setting) (step timeline.Span, spans []ti
 			all.Members = append(all.Members, roster.Member{ID: job.NodeID(name), Lanes: lanes})
 		}
 
+		device := nodes[0].device
+		device.ResetPeak()
+
 		var training sync.WaitGroup
 		for _, n := range nodes {
 			n.trainer.Offer(all)
@@ -254,13 +314,15 @@ func run(t *testing.T, spec job.Spec, s setting) (step timeline.Span, spans []ti
 		}
 		training.Wait()
 
+		r.peak = device.Stats().Peak
+		r.spans, _ = nodes[0].timeline.Spans()
+		r.digest = nodes[0].digest
 		checkDeviceHasTheWeights(t, nodes[0].session)
-		spans, _ = nodes[0].timeline.Spans()
-		digest = nodes[0].digest
 	})
 
-	ofSteps := slices.DeleteFunc(slices.Clone(spans), func(s timeline.Span) bool { return s.Name != train.StepSpan })
-	return ofSteps[1], spans, digest
+	ofSteps := slices.DeleteFunc(slices.Clone(r.spans), func(s timeline.Span) bool { return s.Name != train.StepSpan })
+	r.step = ofSteps[1]
+	return r
 }
 
 func checkDeviceHasTheWeights(t *testing.T, s *model.Session) {
@@ -300,6 +362,7 @@ type node struct {
 	trainer  *train.Trainer
 	timeline *timeline.Recorder
 	session  *model.Session
+	device   *offload.Device
 	digest   string
 }
 
@@ -346,8 +409,8 @@ func newNode(t *testing.T, process *nettest.Process, host *backend.Backend, spec
 		}
 	}
 
-	n := &node{Process: process, session: session, timeline: timeline.New()}
-	gpus[0].Offload().Record(n.timeline)
+	n := &node{Process: process, session: session, device: gpus[0].Offload(), timeline: timeline.New()}
+	n.device.Record(n.timeline)
 	n.BeforeExchange = func(_ context.Context, _ uint64, _ allreduce.Hop, out [][]byte) error {
 		<-time.After(duration(float64(len(slices.Concat(out...))) / r.link))
 		return nil
