@@ -7,7 +7,7 @@ import (
 
 	"carillon/data/records"
 	"carillon/data/schema"
-	"carillon/internal/english"
+	"carillon/internal/wordlist"
 )
 
 // CheckBaseline checks that a column can serve as a baseline, that is, as existing predictions whose scores are compared
@@ -31,7 +31,8 @@ func (c *Corpus) CheckBaseline(column string, scoresAll bool) error {
 	case len(scored) == 0:
 		return fmt.Errorf("baseline: %s; there is no validation set: set val_set_size or test_datasets, or leave it out", column)
 	case !schema.HasField(scored, column):
-		return fmt.Errorf("baseline: no column %q; the columns are %s", column, english.ListNames(records.FieldNames(scored), column))
+		return fmt.Errorf("baseline: no column %q; the columns are %s", column,
+			wordlist.JoinBySimilarity(records.FieldNames(scored), column))
 	case first.Type == schema.TypeText:
 		return fmt.Errorf("baseline: %s; plain texts have no output to compare it with", column)
 	}

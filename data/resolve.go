@@ -9,7 +9,7 @@ import (
 
 	"carillon/data/chat"
 	"carillon/data/schema"
-	"carillon/internal/english"
+	"carillon/internal/wordlist"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
@@ -126,7 +126,7 @@ func (c *Corpus) chooseTask(ofRecipe tasks.Task, encoderDecoder bool) (tasks.Tas
 func describeNeededData(task tasks.Task) string {
 	types := encoders[task].types
 
-	text := "a dataset of type " + english.Or(types)
+	text := "a dataset of type " + wordlist.Or(types)
 	if slices.Contains(types, schema.TypePreference) {
 		text += `, with the fields "chosen" and "rejected"`
 	}

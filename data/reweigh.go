@@ -9,7 +9,7 @@ import (
 
 	"carillon/data/guess"
 	"carillon/data/records"
-	"carillon/internal/english"
+	"carillon/internal/wordlist"
 )
 
 // This file implements balance_by, which resamples the rows so that a column, such as gender, does not predict the class.
@@ -28,7 +28,7 @@ func checkBalanceBy(s Source, name string) error {
 		for _, c := range s.Reading.Columns {
 			present[c.Name] = true
 		}
-		return fmt.Errorf("balance_by: no column %q; the columns are %s", name, english.ListNames(present, name))
+		return fmt.Errorf("balance_by: no column %q; the columns are %s", name, wordlist.JoinBySimilarity(present, name))
 	}
 
 	if column.Role == guess.Output {

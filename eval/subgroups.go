@@ -11,7 +11,7 @@ import (
 	"carillon/data"
 	"carillon/data/records"
 	"carillon/data/schema"
-	"carillon/internal/english"
+	"carillon/internal/wordlist"
 	"carillon/job"
 )
 
@@ -136,7 +136,8 @@ func levelsOf(text string, all []records.Record) ([]level, error) {
 		byValue[value] = append(byValue[value], i)
 	}
 	if len(byValue[NoValue]) == len(all) {
-		return nil, fmt.Errorf("no record has a field %q; the fields are %s", field, english.ListNames(records.FieldNames(all), field))
+		return nil, fmt.Errorf("no record has a field %q; the fields are %s", field,
+			wordlist.JoinBySimilarity(records.FieldNames(all), field))
 	}
 
 	var values []level

@@ -16,9 +16,9 @@ import (
 
 	"carillon/data/ordered"
 	"carillon/internal/bounded"
-	"carillon/internal/english"
 	"carillon/internal/jinja"
 	"carillon/internal/tokenizer"
+	"carillon/internal/wordlist"
 	"carillon/job"
 )
 
@@ -204,7 +204,7 @@ func loadSource(template string, tok *tokenizer.Tokenizer) (string, error) {
 	if source == "" {
 		return "", fmt.Errorf(
 			"the base model has no chat template: set chat_template to one of %s, or to a file that ends in .jinja",
-			english.ListNames(templateNames(), ""))
+			wordlist.JoinBySimilarity(templateNames(), ""))
 	}
 	return source, nil
 }
@@ -237,7 +237,7 @@ func TemplateText(template string) (string, error) {
 	source, err := templates.ReadFile("templates/" + template + ".jinja")
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) {
 		return "", fmt.Errorf("chat_template %q is unknown: expected one of %s, or a file that ends in .jinja",
-			template, english.ListNames(templateNames(), template))
+			template, wordlist.JoinBySimilarity(templateNames(), template))
 	}
 	return string(source), err
 }

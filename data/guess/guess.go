@@ -20,7 +20,7 @@ import (
 
 	"carillon/data/records"
 	"carillon/data/schema"
-	"carillon/internal/english"
+	"carillon/internal/wordlist"
 	"carillon/job"
 	"carillon/job/tasks"
 )
@@ -139,7 +139,7 @@ func (t *table) checkNames(d job.Dataset) error {
 	for _, key := range keys {
 		for _, name := range key.columns {
 			if name != "" && !present[name] && !schema.HasField(t.records, name) {
-				return fmt.Errorf("%s: no column %q; the columns are %s", key.name, name, english.ListNames(present, name))
+				return fmt.Errorf("%s: no column %q; the columns are %s", key.name, name, wordlist.JoinBySimilarity(present, name))
 			}
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"carillon/data/ordered"
-	"carillon/internal/english"
+	"carillon/internal/wordlist"
 	"carillon/job"
 )
 
@@ -144,7 +144,7 @@ func chooseField(err error, lists []string) error {
 	for _, key := range lists {
 		present[key] = true
 	}
-	return job.FixableInDataset(fmt.Errorf("%w; such keys are %s", err, english.ListNames(present, "")), "field", lists...)
+	return job.FixableInDataset(fmt.Errorf("%w; such keys are %s", err, wordlist.JoinBySimilarity(present, "")), "field", lists...)
 }
 
 // listsOfRecords returns the keys of an object whose values are lists of records. If there are none, it searches the

@@ -8,7 +8,7 @@ import (
 
 	"carillon/data/ordered"
 	"carillon/data/records"
-	"carillon/internal/english"
+	"carillon/internal/wordlist"
 	"carillon/job"
 )
 
@@ -48,7 +48,7 @@ func checkNamedFields(named []namedField, rows []records.Record) error {
 	for _, n := range named {
 		if !isMessageKey(n.key) && !HasField(rows, n.field) {
 			return fmt.Errorf("%s: no field %q; the fields are %s", recipeKey(n.key), n.field,
-				english.ListNames(records.FieldNames(rows), n.field))
+				wordlist.JoinBySimilarity(records.FieldNames(rows), n.field))
 		}
 	}
 	return nil
@@ -56,7 +56,7 @@ func checkNamedFields(named []namedField, rows []records.Record) error {
 
 // listFields lists the names of fields for an error, those most similar to wanted first.
 func listFields(fields map[string]any, wanted string) string {
-	return english.ListNames(records.FieldNames([]records.Record{{Fields: fields}}), wanted)
+	return wordlist.JoinBySimilarity(records.FieldNames([]records.Record{{Fields: fields}}), wanted)
 }
 
 // isMessageKey reports whether a recipe key, such as message_field_role, names a field inside each chat message.

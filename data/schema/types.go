@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"carillon/data/records"
-	"carillon/internal/english"
+	"carillon/internal/wordlist"
 	"carillon/job/tasks"
 )
 
@@ -228,7 +228,8 @@ func (t datasetType) match(named []namedField, rows []records.Record) (Schema, e
 		present := fieldNamesFor(part.key, s, rows)
 		if name := s.fields[part.key]; name != "" {
 			if isMessageKey(part.key) && !present[name] {
-				return s, fmt.Errorf("%s: no message has a field %q; the fields are %s", part.key, name, english.ListNames(present, name))
+				return s, fmt.Errorf("%s: no message has a field %q; the fields are %s", part.key, name,
+					wordlist.JoinBySimilarity(present, name))
 			}
 			continue
 		}
@@ -239,7 +240,7 @@ func (t datasetType) match(named []namedField, rows []records.Record) (Schema, e
 			s.fields[part.key] = part.names[i]
 		case !part.optional:
 			return s, fmt.Errorf("no field %q, which type %s needs; the fields are %s (%s sets another name)",
-				part.names[0], t.name, english.ListNames(present, part.names[0]), recipeKey(part.key))
+				part.names[0], t.name, wordlist.JoinBySimilarity(present, part.names[0]), recipeKey(part.key))
 		}
 	}
 

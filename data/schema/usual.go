@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"carillon/data/records"
-	"carillon/internal/english"
+	"carillon/internal/wordlist"
 	"carillon/job"
 )
 
@@ -79,7 +79,7 @@ func severalTypesError(fits []Schema, all []records.Record) error {
 		types = append(types, s.typ)
 	}
 	return fmt.Errorf("records with the fields %s may be of type %s: set the dataset's type",
-		english.ListNames(records.FieldNames(all), ""), strings.Join(types, " or "))
+		wordlist.JoinBySimilarity(records.FieldNames(all), ""), strings.Join(types, " or "))
 }
 
 // withoutType removes the schema of the given type, unless it is the only schema.

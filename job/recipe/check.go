@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/internal/english"
+	"carillon/internal/wordlist"
 	"carillon/job"
 )
 
@@ -167,7 +167,7 @@ func (r *resolver) problemWithOthers(k *key, v reflect.Value) string {
 	if task.Check() == nil && !k.accepts(task) && !isFixed {
 		advice := k.wrongTaskAdvice
 		if advice == "" {
-			advice = "it requires " + english.Or(k.tasks)
+			advice = "it requires " + wordlist.Or(k.tasks)
 		}
 		return fmt.Sprintf("%s is not supported with task_type %s; %s", describeValue(v), task, advice)
 	}
@@ -277,7 +277,7 @@ func oneOf(supported ...string) *choices { return &choices{supported: supported}
 
 // problem returns what is wrong with a value, or "".
 func (c *choices) problem(value string) string {
-	expected := "expected " + english.Or(c.supported)
+	expected := "expected " + wordlist.Or(c.supported)
 
 	switch {
 	case slices.Contains(c.supported, value), slices.Contains(c.rare, value):

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"carillon/internal/english"
+	"carillon/internal/wordlist"
 	"carillon/job"
 )
 
@@ -46,7 +46,7 @@ func datasetKeys() []key {
 			doc:  "inferred from the extension; a .txt or unknown extension is text, unless the file looks like a table",
 			checkEntry: ofEntry(func(d job.Dataset) string {
 				isKnown := len(job.FileTypes) == 0 || slices.Contains(job.FileTypes, d.DsType)
-				return when(d.DsType != "" && !isKnown, "%q is unknown; expected %s", d.DsType, english.Or(job.FileTypes))
+				return when(d.DsType != "" && !isKnown, "%q is unknown; expected %s", d.DsType, wordlist.Or(job.FileTypes))
 			}),
 			remote: anyValue,
 		},

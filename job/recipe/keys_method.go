@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strconv"
 
-	"carillon/internal/english"
+	"carillon/internal/wordlist"
 	"carillon/job"
 	"carillon/job/tasks"
 )
@@ -23,7 +23,7 @@ func methodKeys() []key {
 				others := methodsWhere(func(m job.Method) bool { return m.InitFrom })
 				return when(r.spec.InitFrom != "" && m.Name != "" && !m.InitFrom,
 					"method %s cannot continue from an adapter, only %s; to continue from a model, set base_model",
-					m.Name, english.Or(slices.Sorted(slices.Values(others))))
+					m.Name, wordlist.Or(slices.Sorted(slices.Values(others))))
 			},
 			remote: noValue,
 		},
@@ -121,7 +121,7 @@ func checkMethodForTask(r *resolver) string {
 		return fmt.Sprintf("feature does not support task_type %s; use method lora or prefix", task)
 	case task.Output() == tasks.Vector && !slices.Contains(forVectors, s.Method):
 		return fmt.Sprintf("%s with task_type %s gives no model that sentence-transformers can run; expected %s",
-			s.Method, task, english.Or(forVectors))
+			s.Method, task, wordlist.Or(forVectors))
 	case s.IsFitted() && (s.BalanceBy != "" || s.HasWeights()):
 		return s.Method + " uses every example once in each step, so weight, replay and balance_by cannot draw some more often; " +
 			"use another method, such as lora"

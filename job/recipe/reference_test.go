@@ -17,7 +17,7 @@ import (
 	"sync"
 	"testing"
 
-	"carillon/internal/english"
+	"carillon/internal/wordlist"
 	"carillon/job"
 	"carillon/job/tasks"
 )
@@ -144,7 +144,7 @@ func (k *key) description() string {
 	})
 
 	if k.tasks != nil {
-		text += " Only for " + english.Or(k.tasks) + "."
+		text += " Only for " + wordlist.Or(k.tasks) + "."
 	}
 	return strings.ToUpper(text[:1]) + text[1:]
 }
@@ -172,7 +172,7 @@ func describeMethods() string {
 		}
 		all = append(all, m.Name)
 	}
-	return english.Or(all)
+	return wordlist.Or(all)
 }
 
 // describeRates lists the methods' default learning rates.
@@ -201,7 +201,7 @@ func describeRates() string {
 	}
 
 	lowered := tasks.Where(func(t tasks.Task) bool { return t.Defaults().RateFactor != 1 })
-	return strings.Join(all, ", ") + "; lower with " + english.Or(lowered) + "; a classifier of method feature does not use it"
+	return strings.Join(all, ", ") + "; lower with " + wordlist.Or(lowered) + "; a classifier of method feature does not use it"
 }
 
 // formatRate writes 0.0003 as 3e-4.

@@ -10,7 +10,7 @@ import (
 	"fmt"
 	"slices"
 
-	"carillon/internal/english"
+	"carillon/internal/wordlist"
 )
 
 // Task is what a model learns: the value of the recipe's key task_type. "" means that it is not known yet.
@@ -370,7 +370,7 @@ func (t Task) row() *taskRow {
 // Check returns an error if the task is not in the table.
 func (t Task) Check() error {
 	if t.Output() == 0 {
-		return fmt.Errorf("task_type: %q is unknown; expected %s", t, english.Or(All()))
+		return fmt.Errorf("task_type: %q is unknown; expected %s", t, wordlist.Or(All()))
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 	"carillon/data"
 	"carillon/data/records"
 	"carillon/eval"
-	"carillon/internal/english"
+	"carillon/internal/wordlist"
 	"carillon/job"
 	"carillon/metrics"
 )
@@ -81,7 +81,7 @@ func checkColumn(d *eval.Data, column string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("no record has a field %q; the fields are %s", column, english.ListNames(records.FieldNames(all), column))
+	return fmt.Errorf("no record has a field %q; the fields are %s", column, wordlist.JoinBySimilarity(records.FieldNames(all), column))
 }
 
 func (a auditor) textOf(o *eval.Outcome, variant string) Text {

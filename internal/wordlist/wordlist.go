@@ -1,5 +1,5 @@
-// Package english formats lists of words and names for messages.
-package english
+// Package wordlist formats lists of words and names for messages.
+package wordlist
 
 import "strings"
 

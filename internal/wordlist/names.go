@@ -1,4 +1,4 @@
-package english
+package wordlist
 
 import (
 	"cmp"
@@ -10,8 +10,8 @@ import (
 	"github.com/agnivade/levenshtein"
 )
 
-// ListNames quotes and joins up to 20 names for an error message, sorted by their similarity to the wanted name.
-func ListNames(present map[string]bool, wanted string) string {
+// JoinBySimilarity quotes and joins up to 20 names for an error message, sorted by their similarity to the wanted name.
+func JoinBySimilarity(present map[string]bool, wanted string) string {
 	const maxNames = 20
 	if len(present) == 0 {
 		return "none"
@@ -34,7 +34,7 @@ func ListNames(present map[string]bool, wanted string) string {
 }
 
 // distance returns the edit distance of two names. If a name is too long to compare cheaply, or b is empty, it returns
-// a large constant. All such names then tie, and ListNames sorts them alphabetically.
+// a large constant. All such names then tie, and JoinBySimilarity sorts them alphabetically.
 func distance(a, b string) int {
 	const maxLength = 100
 	if len(a) > maxLength || len(b) > maxLength || b == "" {
