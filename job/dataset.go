@@ -90,9 +90,8 @@ type Dataset struct {
 	FieldRejected string `json:"field_rejected,omitempty"`
 }
 
-// FileTypes are the values of ds_type. Package records sets them from its table of formats; a
-// program without that package does not check ds_type.
-var FileTypes []string
+// FileTypes are the values of ds_type. Package records has a format for each.
+var FileTypes = []string{"json", "jsonl", "csv", "tsv", "xlsx", "parquet", "text"}
 
 // NoQuotes is the value of quotechar that turns quoting off.
 const NoQuotes = "none"

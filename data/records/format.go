@@ -66,12 +66,6 @@ func checkKeys(name, format, keys string, d job.Dataset) error {
 	return nil
 }
 
-func init() {
-	for _, f := range formats {
-		job.FileTypes = append(job.FileTypes, f.name)
-	}
-}
-
 // unsupportedExtensions are extensions of files that are certainly not text.
 var unsupportedExtensions = []string{
 	".zip", ".tar", ".tgz", ".bz2", ".xz", ".7z", ".arrow", ".feather", ".orc", ".avro", ".xls", ".ods", ".db", ".pt", ".bin",

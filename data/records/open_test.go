@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -28,6 +29,16 @@ func directory(t *testing.T, names ...string) string {
 		}
 	}
 	return root
+}
+
+func TestEachFileTypeHasAFormat(t *testing.T) {
+	var names []string
+	for _, f := range formats {
+		names = append(names, f.name)
+	}
+	if !slices.Equal(names, job.FileTypes) {
+		t.Errorf("the formats are %q, and job.FileTypes %q", names, job.FileTypes)
+	}
 }
 
 func TestRecipesAreCheckedForFileTypes(t *testing.T) {

@@ -45,7 +45,7 @@ func datasetKeys() []key {
 			name: "datasets.ds_type",
 			doc:  "inferred from the extension; a .txt or unknown extension is text, unless the file looks like a table",
 			checkEntry: ofEntry(func(d job.Dataset) string {
-				isKnown := len(job.FileTypes) == 0 || slices.Contains(job.FileTypes, d.DsType)
+				isKnown := slices.Contains(job.FileTypes, d.DsType)
 				return when(d.DsType != "" && !isKnown, "%q is unknown; expected %s", d.DsType, wordlist.Or(job.FileTypes))
 			}),
 			remote: anyValue,
