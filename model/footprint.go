@@ -17,18 +17,18 @@ func (f Footprint) Plus(other Footprint) Footprint {
 	return Footprint{OnCPU: f.OnCPU + other.OnCPU, OnDevice: f.OnDevice + other.OnDevice}
 }
 
-// FootprintIn returns the footprint of the unquantized model in dir, or zeros if it cannot be opened.
-func FootprintIn(dir string) (total Footprint) {
+// FootprintIn returns the footprint of the unquantized model in dir.
+func FootprintIn(dir string) (total Footprint, _ error) {
 	m, err := openForGraphs(dir, Options{})
 	if err != nil {
-		return total
+		return total, err
 	}
 	defer m.compute.Finalize()
 
 	for _, d := range m.params {
 		total = total.Plus(m.footprintOf(d))
 	}
-	return total
+	return total, nil
 }
 
 func (m *Model) footprintOf(d nn.Decl) Footprint {

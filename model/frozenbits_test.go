@@ -106,8 +106,8 @@ func TestADeviceKeepsFrozenWeightsInTheTypeOfTheirFile(t *testing.T) {
 			t.Errorf("%s: the gradient is off by %g, with %d bytes instead of %d; want the same bits from about half",
 				dtype, furthest(got, want), small, large)
 		}
-		if predicted := FootprintIn(half); predicted != (Footprint{OnCPU: large, OnDevice: small}) {
-			t.Errorf("%s: %+v are predicted; want %d and %d", dtype, predicted, large, small)
+		if predicted, err := FootprintIn(half); predicted != (Footprint{OnCPU: large, OnDevice: small}) {
+			t.Errorf("%s: %+v are predicted (%v); want %d and %d", dtype, predicted, err, large, small)
 		}
 	}
 }

@@ -62,6 +62,9 @@ type OpenOptions struct {
 	Task tasks.Task
 	// Threshold, if it is not 0, replaces the decision threshold that is stored with a classifier.
 	Threshold float64
+
+	// mustFit refuses a model whose unquantized weights would take most of this machine's memory, as CheckFits does.
+	mustFit bool
 }
 
 // OpenAll opens several models, with one copy of each base model. If models is empty, it opens o.Base as the only
@@ -213,6 +216,16 @@ func (l *loader) openBase(ctx context.Context, name string, bits int) (*infer.Ba
 	key := baseKey{dir: cmp.Or(absolute, dir), bits: bits}
 	if loaded := l.bases[key]; loaded != nil {
 		return loaded, nil
+	}
+
+	if l.options.mustFit {
+		weights, err := model.FootprintIn(dir)
+		if err != nil {
+			return nil, job.BadInput(err)
+		}
+		if err := CheckFits(ctx, l.env, weights); err != nil {
+			return nil, err
+		}
 	}
 
 	if err := l.openBackend(ctx); err != nil {

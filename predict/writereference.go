@@ -1,10 +1,8 @@
 package predict
 
 import (
-	"cmp"
 	"context"
 
-	"carillon/model"
 	"carillon/run"
 )
 
@@ -35,12 +33,8 @@ func NoProbesWarning(why error) string {
 
 // openAndProbe loads the model in dir, runs it on the probes, and writes verify.json.
 func openAndProbe(ctx context.Context, env run.Env, dir, base string, p Probes) error {
-	if err := CheckFits(ctx, env, model.FootprintIn(cmp.Or(base, dir))); err != nil {
-		return err
-	}
-
 	env.Progress("computing the probes", 0, 0)
-	models, err := OpenAll(ctx, env, OpenOptions{Base: base}, []NamedModel{{Path: dir}})
+	models, err := OpenAll(ctx, env, OpenOptions{Base: base, mustFit: true}, []NamedModel{{Path: dir}})
 	if err != nil {
 		return err
 	}

@@ -136,10 +136,18 @@ func (e *evaluator) addUnquantized(ctx context.Context, m *predict.Model) error 
 		return nil
 	}
 
-	unquantized := model.FootprintIn(e.Spec.BaseModel)
-	need := e.Base.Weights.Plus(unquantized)
+	loaded := []string{e.Spec.BaseModel}
 	if m.IsFull {
-		need = need.Plus(model.FootprintIn(e.Run.Export))
+		loaded = append(loaded, e.Run.Export)
+	}
+
+	need := e.Base.Weights
+	for _, dir := range loaded {
+		weights, err := model.FootprintIn(dir)
+		if err != nil {
+			return err
+		}
+		need = need.Plus(weights)
 	}
 	if err := predict.CheckFits(ctx, e.Env, need); err != nil {
 		return fmt.Errorf("with its unquantized base %w", err)
