@@ -21,7 +21,7 @@ import (
 type view struct {
 	now         time.Time
 	job         *ledger.Job
-	spec        job.Spec // zero: the recipe is not known yet
+	spec        job.Spec // zero: the job has no spec yet
 	memory      leaderMemory
 	nodes       []*nodeState // the job's nodes, sorted by id
 	machines    machineTable

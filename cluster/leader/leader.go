@@ -12,9 +12,9 @@ import (
 
 	"carillon/cluster/api"
 	"carillon/cluster/ledger"
+	"carillon/cluster/wire"
 	"carillon/internal/timeouts"
 	"carillon/job"
-	"carillon/job/recipe"
 	"carillon/objstore"
 	"carillon/train/roster"
 )
@@ -333,13 +333,18 @@ func (l *Leader) oldestJob() *ledger.Job {
 // jobByID returns a job of the ledger, or nil.
 func (l *Leader) jobByID(id job.ID) *ledger.Job { return l.cfg.Ledger.State().Jobs[id] }
 
-// view returns a snapshot of a job for decide. l.mu is held.
+// view returns a snapshot of a job for decide. A spec that cannot be decoded becomes the job's fault. l.mu is held.
 func (l *Leader) view(now time.Time, s *jobState, j *ledger.Job) *view {
+	spec, err := l.specs.get(j)
+	if err != nil {
+		s.setFault(err)
+	}
+
 	v := &view{
 		now:         now,
 		clock:       l.clock(now),
 		job:         j,
-		spec:        l.specs.get(j),
+		spec:        spec,
 		memory:      s.memory,
 		nodes:       l.nodes.forJob(j),
 		machines:    l.machines,
@@ -455,29 +460,34 @@ func (l *Leader) stamped(e ledger.Entry) ledger.Entry {
 	return e
 }
 
-// specCache keeps decoded recipes.
+// specCache keeps the jobs' decoded specs.
 type specCache struct {
 	mu    sync.Mutex           // guards specs
-	specs map[string]*job.Spec // keyed by the recipe's JSON
+	specs map[string]*job.Spec // keyed by the spec's JSON
 }
 
-// get returns the job's recipe, or the zero Spec if it is not known yet.
-func (s *specCache) get(j *ledger.Job) job.Spec {
+// get returns a job's spec, or the zero Spec if it has none yet. Submit has checked the spec, so an error
+// means that another version of Carillon wrote the ledger.
+func (s *specCache) get(j *ledger.Job) (job.Spec, error) {
+	if len(j.Info.Spec) == 0 {
+		return job.Spec{}, nil
+	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if spec := s.specs[string(j.Info.Spec)]; spec != nil {
-		return *spec
+		return *spec, nil
 	}
 
-	spec, err := recipe.DecodeSpec(j.Info.Spec)
+	spec, err := wire.JobInfo{Spec: j.Info.Spec}.DecodeSpec()
 	if err != nil {
-		return job.Spec{}
+		return job.Spec{}, err
 	}
 
 	if s.specs == nil || len(s.specs) > ledger.MaxOpenJobs+ledger.MaxEndedJobs {
 		s.specs = map[string]*job.Spec{}
 	}
 	s.specs[string(j.Info.Spec)] = &spec
-	return spec
+	return spec, nil
 }

@@ -2,6 +2,9 @@ package leader
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -49,6 +52,23 @@ func TestRejectedRosterIsNotPublished(t *testing.T) {
 		synctest.Wait()
 		if d.proposed.Load() == 0 || d.published.Load() > 0 {
 			t.Errorf("%d rosters were proposed, and %d published", d.proposed.Load(), d.published.Load())
+		}
+	})
+}
+
+func TestAJobWhoseSpecCannotBeDecodedFails(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
+		l, a := runLeader(t)
+
+		// Submit refuses such a spec, so it is written to the ledger as another version would.
+		submit := &ledger.Submit{ID: "1", Spec: json.RawMessage(`{"version": 99}`), Identity: "ee", Steps: 20}
+		if err := l.commit(t.Context(), ledger.Entry{Job: "j", Submit: submit}); err != nil {
+			t.Fatal(err)
+		}
+
+		testtool.Until(t, "the job's end", func() bool { return a.State().Jobs["j"].End != nil })
+		if end := fmt.Sprint(*a.State().Jobs["j"].End); !strings.Contains(end, "another version") {
+			t.Errorf("the job has ended with %s", end)
 		}
 	})
 }

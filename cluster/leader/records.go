@@ -198,12 +198,13 @@ func (w metricsWorker) run(path string) {
 	}
 }
 
-// dueRecords returns the records to write now. The wait for a missing record gets its full time before the disk is blamed, however
-// long the file has been behind for another reason. l.mu is held.
+// dueRecords returns the records to write now. l.mu is held.
 func (w metricsWorker) dueRecords(now time.Time) []train.Record {
 	hadGap := !w.records.gapSince.IsZero()
 	due := w.records.next(now)
 
+	// Writing pauses for up to gapTimeout when a step's record is missing. The timer that reports a slow disk therefore
+	// restarts with the pause, unless a write has really failed.
 	_, hasFailed := w.errors[topicMetrics]
 	if !hadGap && !w.records.gapSince.IsZero() && !hasFailed {
 		w.memory.unwritten = lasting{since: now}

@@ -67,7 +67,9 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) api.Status {
 	s.Fired = firedDrills(j)
 	s.End = j.End
 	s.Mixed = j.Mixed
-	s.Advice = roster.Advice(l.specs.get(j).Lanes, j.Roster.Members)
+	if spec, err := l.specs.get(j); err == nil { // The job's end reports the error.
+		s.Advice = roster.Advice(spec.Lanes, j.Roster.Members)
+	}
 
 	s.Record = state.records.last
 	s.Evaluated = state.records.evaluated

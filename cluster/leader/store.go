@@ -129,7 +129,7 @@ func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
 	if complete == nil {
 		return nil
 	}
-	if complete.evaluated && !canCommit(j, w.l.specs.get(j), complete.step) {
+	if complete.evaluated && !canCommit(j, v.spec, complete.step) {
 		return nil
 	}
 
@@ -221,7 +221,10 @@ func (w storeWorker) requestAgain(j *ledger.Job, chunks []int) bool {
 
 // prune removes the checkpoints beyond the recipe's save_total_limit.
 func (w storeWorker) prune(ctx context.Context, j *ledger.Job) error {
-	s := w.l.specs.get(j)
+	s, err := w.l.specs.get(j)
+	if err != nil {
+		return err
+	}
 	if s.SaveTotalLimit <= 0 {
 		return nil
 	}
