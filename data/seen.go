@@ -34,10 +34,14 @@ func (c *Corpus) CountTrained(examples []schema.Example) (n int) {
 	isBoilerplate := func(h contentHash) bool { return times[h] > maxRepeats }
 	isTrained := func(h contentHash) bool { return times[h] > 0 }
 
+	// A plain text may have been cut into chunks at other places for training, so it also counts if enough of its lines were
+	// trained on. The share is a judgment: it is above that of a quoted sentence, and below that of a chunk that is shifted by half.
+	const maxTrainedShare = 0.25
+
 	for _, x := range examples {
 		lines := slices.DeleteFunc(linesOf(x), isBoilerplate)
 		trainedLines := len(lines) - len(slices.DeleteFunc(lines, isTrained))
-		if slices.ContainsFunc(formsOf(x), isTrained) || 4*trainedLines > len(lines) {
+		if slices.ContainsFunc(formsOf(x), isTrained) || float64(trainedLines) > maxTrainedShare*float64(len(lines)) {
 			n++
 		}
 	}

@@ -176,10 +176,10 @@ func (w *Watch) Drift(ctx context.Context, m *predict.Model) (run.Drift, error) 
 	return f.Drift, err
 }
 
-// Forgetting compares the checkpoint m with the initial model, and also counts the measured records. If o.Answers
+// Forgetting compares the checkpoint m with the initial model, and also counts the measured records. If options.Answers
 // is set, both models generate answers, which are scored too.
-func (w *Watch) Forgetting(ctx context.Context, m *predict.Model, o Options) (f run.Forgetting, err error) {
-	c, err := w.compare(ctx, m, o)
+func (w *Watch) Forgetting(ctx context.Context, m *predict.Model, options Options) (f run.Forgetting, err error) {
+	c, err := w.compare(ctx, m, options)
 	if err != nil {
 		return f, err
 	}
@@ -187,15 +187,15 @@ func (w *Watch) Forgetting(ctx context.Context, m *predict.Model, o Options) (f 
 	after := c.after
 	f.KL = c.kl
 
-	if o.Answers > 0 && m.Task.Generates() && w.data.hasPrompts() {
+	if options.Answers > 0 && m.Task.Generates() && w.data.hasPrompts() {
 		// Both models must get the same length limit. It comes from the checkpoint and the reference answers.
 		longestReference := len(slices.MaxFunc(w.rows, byLabels).labels)
-		o.MaxNewTokens = max(m.Input.AnswerLength, longestReference)
+		options.MaxNewTokens = max(m.Input.AnswerLength, longestReference)
 
-		if err := w.answer(ctx, m, after, o); err != nil {
+		if err := w.answer(ctx, m, after, options); err != nil {
 			return f, err
 		}
-		if err := w.answer(ctx, w.start, before, o); err != nil {
+		if err := w.answer(ctx, w.start, before, options); err != nil {
 			return f, err
 		}
 	}
@@ -218,12 +218,12 @@ func (w *Watch) Forgetting(ctx context.Context, m *predict.Model, o Options) (f 
 }
 
 // answer generates answers with m, which is the initial model or a checkpoint, and stores them in r.
-func (w *Watch) answer(ctx context.Context, m *predict.Model, r *Result, o Options) error {
+func (w *Watch) answer(ctx context.Context, m *predict.Model, r *Result, options Options) error {
 	adapted, err := forData(m, w.data)
 	if err != nil {
 		return err
 	}
-	return evaluateAnswers(ctx, adapted, r, o)
+	return evaluateAnswers(ctx, adapted, r, options)
 }
 
 func byLabels(a, b watchedRow) int { return len(a.labels) - len(b.labels) }
@@ -235,12 +235,12 @@ type driftResults struct {
 }
 
 // compare evaluates the checkpoint m, and pairs its result with the initial model's result.
-func (w *Watch) compare(ctx context.Context, m *predict.Model, o Options) (driftResults, error) {
+func (w *Watch) compare(ctx context.Context, m *predict.Model, options Options) (driftResults, error) {
 	if m.Task.PredictsTokens() {
 		return w.compareTokens(ctx, m)
 	}
 
-	after, err := EvaluateData(ctx, m, w.data, o)
+	after, err := EvaluateData(ctx, m, w.data, options)
 	return driftResults{before: w.startResult, after: after}, err
 }
 

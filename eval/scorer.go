@@ -13,7 +13,7 @@ import (
 type scorer interface {
 	// measure runs the model, and fills in the prediction and the loss of each outcome in r.measured(). If it
 	// cannot measure a record, it sets the outcome's LeftOut instead.
-	measure(ctx context.Context, m subject, r *Result, o Options) error
+	measure(ctx context.Context, m subject, r *Result, options Options) error
 	// score adds the task's metrics to s, which already contains the counts and the loss. r.measured() is not empty.
 	score(r *Result, s *metrics.Scores)
 	// scorePredictions adds only the metrics that follow from the predictions alone, such as accuracy. It is used

@@ -62,10 +62,10 @@ func fitThreshold(r *Result) {
 
 // withFittedThreshold applies Options.FitThreshold and Options.CrossFit. It returns a copy of r with a tuned threshold
 // and cross-fitted predictions, or r itself if neither option applies.
-func withFittedThreshold(m *predict.Model, r *Result, d *Data, o Options) *Result {
+func withFittedThreshold(m *predict.Model, r *Result, d *Data, options Options) *Result {
 	isTunable := d.choosesThreshold && m.Task.HasThreshold(m.Labels)
 	isSetByUser := m.CustomThreshold > 0
-	isWanted := o.FitThreshold || o.CrossFit
+	isWanted := options.FitThreshold || options.CrossFit
 	if !isTunable || isSetByUser || !isWanted {
 		return r
 	}
@@ -75,7 +75,7 @@ func withFittedThreshold(m *predict.Model, r *Result, d *Data, o Options) *Resul
 
 	// CrossFit applies only if the model's stored threshold was tuned on these very records. Assume that it was if
 	// tuning on them has just given the same threshold again.
-	if o.FitThreshold || fitted.Threshold == m.StoredThreshold {
+	if options.FitThreshold || fitted.Threshold == m.StoredThreshold {
 		return fitted
 	}
 	return r

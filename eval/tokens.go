@@ -20,8 +20,8 @@ import (
 // tokenScorer scores a language model: by its loss on tokens, and by its answers if it has generated any.
 type tokenScorer struct{}
 
-func (tokenScorer) measure(ctx context.Context, m subject, r *Result, o Options) error {
-	return lossMeter{model: m.Model}.evaluate(ctx, r, o.Shots)
+func (tokenScorer) measure(ctx context.Context, m subject, r *Result, options Options) error {
+	return lossMeter{model: m.Model}.evaluate(ctx, r, options.Shots)
 }
 
 func (t tokenScorer) score(r *Result, s *metrics.Scores) {
@@ -75,16 +75,16 @@ func questionScores(r *Result) metrics.Values {
 	return metrics.OfQuestions(answers, references)
 }
 
-// evaluateAnswers generates answers to the first o.Answers distinct prompts, and stores them in the outcomes. It
+// evaluateAnswers generates answers to the first options.Answers distinct prompts, and stores them in the outcomes. It
 // changes m's network, so m must be a copy from forData.
-func evaluateAnswers(ctx context.Context, m *predict.Model, r *Result, o Options) error {
+func evaluateAnswers(ctx context.Context, m *predict.Model, r *Result, options Options) error {
 	var requests []infer.Request
 	var askers [][]*Outcome // the outcomes that share each request
 	config := infer.GenerationConfig{KeepUnparsedCalls: true}
 	requestOf := map[string]int{} // the index in requests, by Outcome.question
 
 	// Set the maximum length of an answer. An answer may be cut off earlier if it fills the model's context.
-	m.Network.Input.AnswerLength = cmp.Or(o.MaxNewTokens, m.Input.AnswerLength)
+	m.Network.Input.AnswerLength = cmp.Or(options.MaxNewTokens, m.Input.AnswerLength)
 
 	for _, out := range r.measured() {
 		prompt, conversation, reference, hasPrompt := out.Example.Question()
@@ -94,7 +94,7 @@ func evaluateAnswers(ctx context.Context, m *predict.Model, r *Result, o Options
 
 		i, known := requestOf[out.question()]
 		if !known {
-			if len(requests) == o.Answers {
+			if len(requests) == options.Answers {
 				continue
 			}
 

@@ -1,7 +1,9 @@
-// Package export writes what a job has trained in formats that other libraries load: an adapter directory in the
-// format of PEFT (LoRA, IA3, prompts, prefixes) or AdapterHub (bottlenecks), or a full Hugging Face model, which is
-// either fully trained or has an adapter merged into it. The package also reads adapters in both formats, for
-// inference, merging and training.
+// Package export writes and reads the formats of other libraries. Each format's writer and reader share its tables of names
+// and options.
+//
+// What a job has trained becomes an adapter directory in the format of PEFT (LoRA, IA3, prompts, prefixes) or AdapterHub
+// (bottlenecks), or a full Hugging Face model, which is either fully trained or has an adapter merged into it. Adapters in
+// both formats are read for inference, merging and training.
 //
 // FromStore exports a checkpoint of a job. The checkpoint's manifest lists the tensors, and the job's settings
 // determine the format. Weights are never taken from a running node, so an export always equals a saved state. The

@@ -140,6 +140,9 @@ func (v *Preview) readRows(ctx context.Context, env run.Env, d job.Dataset) erro
 	return nil
 }
 
+// speakerKeys are the keys that name the speaker of a message, in OpenAI's format and in ShareGPT's.
+var speakerKeys = []string{"role", "from"}
+
 // cellText formats a value for a table cell. A conversation gets one "role: content" line per message.
 func cellText(value any) string {
 	list, isList := value.([]any)
@@ -155,10 +158,15 @@ func cellText(value any) string {
 			continue
 		}
 
-		// Reverse alphabetical order puts a message's role before its content.
 		fields := object.Map()
 		var values []string
-		for _, key := range slices.Backward(slices.Sorted(maps.Keys(fields))) {
+		for _, key := range speakerKeys {
+			if speaker, ok := fields[key]; ok {
+				values = append(values, records.Text(speaker))
+				delete(fields, key)
+			}
+		}
+		for _, key := range slices.Sorted(maps.Keys(fields)) {
 			values = append(values, records.Text(fields[key]))
 		}
 		items = append(items, strings.Join(values, ": ")+"\n")
