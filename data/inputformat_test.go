@@ -61,7 +61,7 @@ func TestPromptIsThatOfTheTraining(t *testing.T) {
 			tt.dataset.Path = file(t, "trained.jsonl", tt.trained)
 			x, format := firstExample(t, job.Spec{
 				Data:         job.Data{Datasets: []job.Dataset{tt.dataset}},
-				Tokenization: job.Tokenization{SourcePrefix: tt.prefix},
+				Tokenization: job.Tokenization{Formatting: job.Formatting{SourcePrefix: tt.prefix}},
 			})
 
 			asked := job.Dataset{Path: tt.dataset.Path}

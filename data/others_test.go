@@ -284,7 +284,7 @@ func TestToolCalls(t *testing.T) {
 	} {
 		spec := job.Spec{
 			Data:         job.Data{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", tt.row)}}},
-			Tokenization: job.Tokenization{SequenceLen: 400, ChatTemplate: tt.template},
+			Tokenization: job.Tokenization{SequenceLen: 400, Formatting: job.Formatting{ChatTemplate: tt.template}},
 			Tuning:       job.Tuning{Method: "lora"},
 		}
 
@@ -304,7 +304,8 @@ func TestTrainOnInputsKeepsMarks(t *testing.T) {
 						`"content":"c"},{"role":"assistant","content":"d"}]}`),
 			},
 		}},
-		Tokenization: job.Tokenization{SequenceLen: 96, ChatTemplate: "chatml", TrainOnInputs: true},
+		Tokenization: job.Tokenization{SequenceLen: 96, Formatting: job.Formatting{ChatTemplate: "chatml"}},
+		Objective:    withLoss(job.Loss{TrainOnInputs: true}),
 		Tuning:       job.Tuning{Method: "lora"},
 	}
 
@@ -329,7 +330,7 @@ func TestReasoningIsNotLost(t *testing.T) {
 			Data: job.Data{Datasets: []job.Dataset{
 				{Path: file(t, "x.jsonl", `{"messages":[{"role":"user","content":"2+2?"},{"role":"assistant",`+tt.answer+`}]}`)},
 			}},
-			Tokenization: job.Tokenization{SequenceLen: 96, ChatTemplate: tt.template},
+			Tokenization: job.Tokenization{SequenceLen: 96, Formatting: job.Formatting{ChatTemplate: tt.template}},
 			Tuning:       job.Tuning{Method: "lora"},
 		}
 

@@ -50,14 +50,14 @@ func (c *Corpus) Describe(spec job.Spec, encoderDecoder bool) (recipe.Data, erro
 		return recipe.Data{}, err
 	}
 
-	keys := spec.Tokenization
+	checked := spec
 	if spec.InitFrom != "" {
 		// checkUnusedKeys rejects a chat template if the data has no conversations. With init_from, the template may be
 		// inherited from the initial adapter instead of set by the user, so exempt it from that check.
-		keys.ChatTemplate = ""
-		keys.ChatTemplateKwargs = ""
+		checked.ChatTemplate = ""
+		checked.ChatTemplateKwargs = ""
 	}
-	if err := c.checkUnusedKeys(keys, encoderDecoder); err != nil {
+	if err := c.checkUnusedKeys(checked, encoderDecoder); err != nil {
 		return recipe.Data{}, err
 	}
 	if err := checkUnusedSplitKeys(spec.Data); err != nil {
@@ -134,7 +134,7 @@ func describeNeededData(task tasks.Task) string {
 }
 
 // checkUnusedKeys returns an error if a recipe key has no effect on this data, such as chat_template without conversations.
-func (c *Corpus) checkUnusedKeys(keys job.Tokenization, encoderDecoder bool) error {
+func (c *Corpus) checkUnusedKeys(spec job.Spec, encoderDecoder bool) error {
 	has := func(types ...string) bool {
 		hasType := func(x schema.Example) bool { return slices.Contains(types, x.Type) }
 		return slices.ContainsFunc(c.examples, hasType) || slices.ContainsFunc(c.replayed, hasType)
@@ -144,18 +144,18 @@ func (c *Corpus) checkUnusedKeys(keys job.Tokenization, encoderDecoder bool) err
 
 	isNotText := func(x schema.Example) bool { return x.Type != schema.TypeText }
 	switch {
-	case keys.ChatTemplate != "" && !hasChats:
+	case spec.ChatTemplate != "" && !hasChats:
 		return fmt.Errorf("chat_template: %s; only conversations (type messages or sharegpt) use it, and the data has none",
-			keys.ChatTemplate)
-	case keys.ChatTemplateKwargs != "" && !hasChats:
+			spec.ChatTemplate)
+	case spec.ChatTemplateKwargs != "" && !hasChats:
 		return errors.New("chat_template_kwargs: only conversations (type messages or sharegpt) use them, and the data has none")
-	case keys.PackingStrategy == job.Wrapped && slices.ContainsFunc(c.examples, isNotText):
+	case spec.PackingStrategy == job.Wrapped && slices.ContainsFunc(c.examples, isNotText):
 		return fmt.Errorf("packing_strategy: %s; only texts (type completion) can be concatenated and split anywhere", job.Wrapped)
-	case keys.MaskHistory && !hasChats:
+	case spec.MaskHistory && !hasChats:
 		return errors.New("mask_history: true; only conversations (type messages or sharegpt) have a history, and the data has none")
-	case keys.SourcePrefix != "" && !hasSources:
+	case spec.SourcePrefix != "" && !hasSources:
 		return fmt.Errorf("source_prefix: %q; only data of type seq2seq uses it: remove it, or write it into the dataset's template",
-			keys.SourcePrefix)
+			spec.SourcePrefix)
 	}
 	return nil
 }

@@ -51,20 +51,20 @@ func TestResolve(t *testing.T) {
 				Objective: job.Objective{TaskType: tasks.Seq2SeqLM},
 			}},
 		{"a prompt is a source", []schema.Example{completion("a", "b")}, job.Spec{
-			Tokenization: job.Tokenization{SourcePrefix: "sum: "},
+			Tokenization: job.Tokenization{Formatting: job.Formatting{SourcePrefix: "sum: "}},
 		}, true,
 			job.Spec{
 				Tokenization: job.Tokenization{
-					SourcePrefix:         "sum: ",
 					ExcessLengthStrategy: "drop",
-					Input:                job.InputFormat{SourcePrefix: "sum: "},
+					Input:                job.InputFormat{Formatting: job.Formatting{SourcePrefix: "sum: "}},
+					Formatting:           job.Formatting{SourcePrefix: "sum: "},
 				},
 				Objective: job.Objective{TaskType: tasks.Seq2SeqLM},
 			}},
 		{"masked_lm", []schema.Example{text("a"), text("b")}, job.Spec{Objective: job.Objective{TaskType: tasks.MaskedLM}}, false,
 			job.Spec{
-				Tokenization: job.Tokenization{Input: job.InputFormat{MLMProbability: 0.15}},
-				Objective:    job.Objective{TaskType: tasks.MaskedLM, MLMProbability: 0.15},
+				Tokenization: job.Tokenization{Input: job.InputFormat{Loss: job.Loss{MLMProbability: 0.15}}},
+				Objective:    job.Objective{TaskType: tasks.MaskedLM, Scoring: job.Scoring{Loss: job.Loss{MLMProbability: 0.15}}},
 			}},
 		{
 			"overlap with a test set", []schema.Example{text("a")},
@@ -161,25 +161,27 @@ func TestResolveRefuses(t *testing.T) {
 		}, false, "max_target_length: 4"},
 		{labeled("a", "b"), job.Spec{Tokenization: job.Tokenization{SamplePacking: true}}, false, "sample_packing: true"},
 		{
-			[]schema.Example{completion("a", "b")}, job.Spec{Tokenization: job.Tokenization{ChatTemplate: "chatml"}}, false,
+			[]schema.Example{completion("a", "b")},
+			job.Spec{Tokenization: job.Tokenization{Formatting: job.Formatting{ChatTemplate: "chatml"}}}, false,
 			"chat_template: chatml; only conversations (type messages or sharegpt) use it, and the data has none",
 		},
 		{[]schema.Example{completion("a", "b")}, job.Spec{
-			Tokenization: job.Tokenization{MaskHistory: true},
+			Objective: withLoss(job.Loss{MaskHistory: true}),
 		}, false, "mask_history: true; only conversations"},
 		{
-			[]schema.Example{completion("a", "b")}, job.Spec{Tokenization: job.Tokenization{SourcePrefix: "sum: "}}, false,
+			[]schema.Example{completion("a", "b")},
+			job.Spec{Tokenization: job.Tokenization{Formatting: job.Formatting{SourcePrefix: "sum: "}}}, false,
 			`source_prefix: "sum: "; only data of type seq2seq uses it: remove it, or write it into the dataset's template`,
 		},
 		{labeled("a", "b"), job.Spec{
-			Tokenization: job.Tokenization{TrainOnInputs: true},
+			Objective: withLoss(job.Loss{TrainOnInputs: true}),
 		}, false, "train_on_inputs: true is not supported with task_type seq_cls"},
 		{
 			[]schema.Example{text("a"), completion("a", "b")}, job.Spec{Objective: job.Objective{TaskType: tasks.MaskedLM}}, false,
 			"task_type: masked_lm; the data is for causal_lm: x.jsonl:7 is of type prompt_completion",
 		},
 		{
-			[]schema.Example{text("a")}, job.Spec{Objective: job.Objective{MLMProbability: 0.2}}, false,
+			[]schema.Example{text("a")}, job.Spec{Objective: withLoss(job.Loss{MLMProbability: 0.2})}, false,
 			"mlm_probability: 0.2 is not supported with task_type causal_lm; it requires masked_lm",
 		},
 		{
@@ -287,8 +289,13 @@ func TestSourcesAndTargets(t *testing.T) {
 		return schema.Example{Type: schema.TypeSeq2Seq, Prompt: a, Completion: b, From: "x.jsonl:7"}
 	}
 	spec := job.Spec{
-		Tokenization: job.Tokenization{SequenceLen: 5, MaxTargetLength: 3, SourcePrefix: "p:", ExcessLengthStrategy: "truncate"},
-		Objective:    job.Objective{TaskType: tasks.Seq2SeqLM},
+		Tokenization: job.Tokenization{
+			SequenceLen:          5,
+			MaxTargetLength:      3,
+			ExcessLengthStrategy: "truncate",
+			Formatting:           job.Formatting{SourcePrefix: "p:"},
+		},
+		Objective: job.Objective{TaskType: tasks.Seq2SeqLM},
 	}
 
 	out, report, err := tokenize(t, tok, spec, pair("a", "b"), pair("abcdef", "ghij"), asValidation(pair("x", "yz")))

@@ -42,6 +42,9 @@ type tokenSettings struct {
 	batchSize   int  // examples in a training step; 0 in an evaluation
 }
 
+// format returns the input format with the keys of these settings.
+func (s tokenSettings) format() job.InputFormat { return s.Input.With(s.Formatting, s.Loss) }
+
 // rowSettings are the settings that decide how all examples become the rows of a shard, and how often each row is drawn.
 type rowSettings struct {
 	tokenSettings

@@ -38,7 +38,7 @@ func TestSpilledDataGivesTheSameShard(t *testing.T) {
 		{"x.jsonl", `{"instruction": "%s", "output": "yes"}` + "\n", job.Spec{}},
 		{
 			"x.jsonl", `{"messages": [{"role": "user", "content": "%s"}, {"role": "assistant", "content": "yes"}]}` + "\n",
-			job.Spec{Tokenization: job.Tokenization{ChatTemplate: "chatml"}},
+			job.Spec{Tokenization: job.Tokenization{Formatting: job.Formatting{ChatTemplate: "chatml"}}},
 		},
 	} {
 		var text strings.Builder

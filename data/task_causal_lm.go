@@ -51,7 +51,7 @@ func encodeCausal(t *exampleTokenizer, x schema.Example, isContinuation bool) (t
 	case schema.TypeShareGPT, schema.TypeMessages:
 		return t.tokenizeChat(x)
 	case schema.TypeSeq2Seq:
-		return t.tokenizePair(x, t.settings.Format().WithSourcePrefix(x.Prompt))
+		return t.tokenizePair(x, t.settings.format().WithSourcePrefix(x.Prompt))
 	}
 	return t.tokenizePair(x, x.Prompt)
 }

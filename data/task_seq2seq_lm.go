@@ -28,7 +28,7 @@ func init() {
 }
 
 func encodeSeq2Seq(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
-	source := t.tok.Encode(t.settings.Format().WithSourcePrefix(x.Prompt), nil)
+	source := t.tok.Encode(t.settings.format().WithSourcePrefix(x.Prompt), nil)
 	target := t.tok.Encode(x.Completion, nil)
 	out := tokenizedExample{fullLen: max(len(source)+t.single.len(), len(target)+t.targetTokens().len())}
 

@@ -139,7 +139,7 @@ func newExampleTokenizer(s tokenSettings, tok *tokenizer.Tokenizer, limit int, e
 
 	if slices.ContainsFunc(examples, isChat) {
 		var err error
-		if t.chat, err = chat.OpenFormat(s.Format(), tok); err != nil {
+		if t.chat, err = chat.OpenFormat(s.format(), tok); err != nil {
 			return nil, err
 		}
 	}

@@ -52,14 +52,16 @@ func TestConversations(t *testing.T) {
 	}{
 		{"all turns", job.Spec{Tokenization: job.Tokenization{SequenceLen: 200}}, long, "one<|im_end|>two<|im_end|>", Report{}},
 		{"the last turn", job.Spec{
-			Tokenization: job.Tokenization{SequenceLen: 200, MaskHistory: true},
+			Tokenization: job.Tokenization{SequenceLen: 200},
+			Objective:    withLoss(job.Loss{MaskHistory: true}),
 		}, long, "two<|im_end|>", Report{}},
 		{"cut", job.Spec{
 			Tokenization: job.Tokenization{SequenceLen: whole(long) - 8, ExcessLengthStrategy: "truncate"},
 		}, long, "one<|im_end|>", Report{Truncated: 1}},
 		{
 			"cut to nothing", job.Spec{
-				Tokenization: job.Tokenization{SequenceLen: whole(long) - 8, ExcessLengthStrategy: "truncate", MaskHistory: true},
+				Tokenization: job.Tokenization{SequenceLen: whole(long) - 8, ExcessLengthStrategy: "truncate"},
+				Objective:    withLoss(job.Loss{MaskHistory: true}),
 			}, long, "",
 			Report{Dropped: 1},
 		},
@@ -73,7 +75,7 @@ func TestConversations(t *testing.T) {
 		},
 		{"refused", job.Spec{
 			Data:         job.Data{OnBadRow: "skip"},
-			Tokenization: job.Tokenization{SequenceLen: 200, ChatTemplate: strict},
+			Tokenization: job.Tokenization{SequenceLen: 200, Formatting: job.Formatting{ChatTemplate: strict}},
 		},
 			schema.Example{
 				Type: schema.TypeMessages, From: "x.jsonl:7",
@@ -106,7 +108,7 @@ func TestConversations(t *testing.T) {
 		})
 	}
 
-	spec := job.Spec{Tokenization: job.Tokenization{SequenceLen: 200, ChatTemplate: "chatml"}}
+	spec := job.Spec{Tokenization: job.Tokenization{SequenceLen: 200, Formatting: job.Formatting{ChatTemplate: "chatml"}}}
 	_, _, err := tokenize(t, tok, spec, talk("a"))
 	if err == nil || !strings.Contains(err.Error(), "x.jsonl:7: no token to train on") {
 		t.Errorf("err = %v; want one that names the place", err)

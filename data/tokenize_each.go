@@ -40,29 +40,23 @@ func (m Evaluated) rowLength() int {
 // settings returns the model's training settings, except that long examples are truncated and bad ones are skipped.
 func (m Evaluated) settings() tokenSettings {
 	f := m.Input
+	withDefaults := recipe.ForTask(job.Objective{Scoring: job.Scoring{Loss: f.Loss}}, m.Task)
+
 	s := tokenSettings{
 		Tokenization: job.Tokenization{
-			ChatTemplate:         f.ChatTemplate,
-			ChatTemplateKwargs:   f.ChatTemplateKwargs,
-			MaskHistory:          f.MaskHistory,
-			TrainOnInputs:        f.TrainOnInputs,
-			SourcePrefix:         f.SourcePrefix,
+			Formatting:           f.Formatting,
 			SequenceLen:          f.Limit(m.ContextLength),
 			MaxTargetLength:      min(f.MaxTargetLength, m.ContextLength),
 			ExcessLengthStrategy: "truncate",
-			TruncationSide:       f.TruncationSide,
 			Input:                f,
 		},
-		Objective:   job.Objective{TaskType: m.Task},
+		Objective:   job.Objective{TaskType: m.Task, Scoring: withDefaults.Scoring},
 		skipBadRows: true,
 	}
 
 	if m.Task.SplitsLongTexts() {
 		s.SequenceLen = m.rowLength()
 		s.ExcessLengthStrategy = ""
-	}
-	if m.Task == tasks.MaskedLM {
-		s.MLMProbability = recipe.ForTask(job.Objective{MLMProbability: f.MLMProbability}, m.Task).MLMProbability
 	}
 	return s
 }

@@ -87,7 +87,7 @@ func TestMaskedLM(t *testing.T) {
 func TestReportOfMaskedLM(t *testing.T) {
 	_, report, err := maskedRows(t, job.Spec{
 		Tokenization: job.Tokenization{SequenceLen: 8},
-		Objective:    job.Objective{MLMProbability: 0.2},
+		Objective:    withLoss(job.Loss{MLMProbability: 0.2}),
 	}, text("the of a"), text("the"))
 	const want = "training    2 examples, 8 tokens, 20 % of 4 masked, resampled each time;"
 	if err != nil || !strings.HasPrefix(report.String(), want) {

@@ -121,7 +121,8 @@ func TestTokenize(t *testing.T) {
 			},
 		},
 		{"train_on_inputs", []schema.Example{completion("ab", "cd")}, job.Spec{
-			Tokenization: job.Tokenization{SequenceLen: 8, TrainOnInputs: true},
+			Tokenization: job.Tokenization{SequenceLen: 8},
+			Objective:    withLoss(job.Loss{TrainOnInputs: true}),
 		},
 			[]string{"abcd<end>"},
 			Report{Train: 1, Examples: 1, LongestAnswer: 5, Tokens: 5, TrainedTokens: 5, Longest: 5, P50: 5, P95: 5}},
@@ -165,7 +166,7 @@ func TestTokenize(t *testing.T) {
 			[]string{"abcd"}, Report{Train: 1, Examples: 1, Tokens: 4, TrainedTokens: 4, Longest: 4, P50: 4, P95: 4}},
 		{
 			"sources without an encoder are prompts", []schema.Example{{Type: schema.TypeSeq2Seq, Prompt: "a", Completion: "b"}},
-			job.Spec{Tokenization: job.Tokenization{SequenceLen: 8, SourcePrefix: "x:"}},
+			job.Spec{Tokenization: job.Tokenization{SequenceLen: 8, Formatting: job.Formatting{SourcePrefix: "x:"}}},
 			[]string{"[x][:][a]b<end>"},
 			Report{Train: 1, Examples: 1, LongestAnswer: 2, Tokens: 5, TrainedTokens: 2, Longest: 5, P50: 5, P95: 5},
 		},
@@ -304,3 +305,5 @@ func TestBuildAndReadAShard(t *testing.T) {
 		t.Errorf("batch of %d rows, length %d, %d labels", b.Real, b.Len, b.Predicted())
 	}
 }
+
+func withLoss(loss job.Loss) job.Objective { return job.Objective{Scoring: job.Scoring{Loss: loss}} }

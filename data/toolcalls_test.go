@@ -42,7 +42,7 @@ func TestCallsThatAServerCannotReturnAreReported(t *testing.T) {
 		record := `{"messages": [{"role": "user", "content": "Hi"}, {"role": "assistant", ` + rest + `}`
 		_, report, err := prepare(t, byteTokenizer(t, end, "<|im_end|>"), job.Spec{
 			Data:         job.Data{Datasets: []job.Dataset{{Path: file(t, "data.jsonl", record)}}},
-			Tokenization: job.Tokenization{SequenceLen: 200, ChatTemplate: template},
+			Tokenization: job.Tokenization{SequenceLen: 200, Formatting: job.Formatting{ChatTemplate: template}},
 		})
 
 		got := strings.Join(report.ModelWarnings, "\n")

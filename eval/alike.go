@@ -13,30 +13,27 @@ import (
 )
 
 // ScoredLike returns a job's settings for an evaluation whose loss is defined as in another job of the same task. The model keeps its
-// own prompts, and a model that reads a text without a loss on it also keeps its truncation.
+// own prompts and its own way to generate, such as max_completion_length, because a study compares those. A model that reads a
+// text without a loss on it also keeps its truncation.
 func ScoredLike(spec, other job.Spec) job.Spec {
-	spec.Input.TrainOnInputs = other.Input.TrainOnInputs
-	spec.Input.MaskHistory = other.Input.MaskHistory
-	spec.Input.MLMProbability = other.Input.MLMProbability
-	spec.Input.MaxTargetLength = other.Input.MaxTargetLength
+	spec.Scoring = other.Scoring
+	spec.Input.Loss = other.Loss
+
+	// The limits on lengths decide which tokens have a loss.
 	spec.ExcessLengthStrategy = other.ExcessLengthStrategy
-
-	spec.Beta = other.Beta
-	spec.RPOAlpha = other.RPOAlpha
-	spec.SimPOGamma = other.SimPOGamma
-	spec.Graders = other.Graders
-
+	spec.Input.MaxTargetLength = other.Input.MaxTargetLength
 	if spec.TaskType.Output() == tasks.NextTokens && spec.Input.MaxLength != other.Input.MaxLength {
 		spec.Input.MaxLength = cmp.Or(other.Input.MaxLength, math.MaxInt32) // 0 would select the model's own limit.
 	}
 	return spec
 }
 
-// Fingerprint identifies what a result was measured on. Two results' scores can be compared only if Records are equal, and their losses
-// only if Tokens are equal too.
+// Fingerprint identifies what a result was measured on. Two results' scores can be compared only if Records and Scoring are equal,
+// and their losses only if Tokens are equal too.
 type Fingerprint struct {
 	Records string `json:"records"` // a hash of the measured records' positions and right answers
 	Tokens  string `json:"tokens"`  // a hash of how many tokens and bytes have a loss in each
+	Scoring string `json:"scoring"` // a hash of the keys in job.Scoring
 }
 
 // Fingerprint returns what the result was measured on.
@@ -50,5 +47,10 @@ func (r *Result) Fingerprint() Fingerprint {
 		fmt.Fprintln(records, filepath.Base(x.From), strings.TrimSpace(answer), x.Label, x.Labels, x.Value)
 		fmt.Fprintln(tokens, o.Tokens, o.Bytes)
 	}
-	return Fingerprint{Records: fmt.Sprintf("%.8x", records.Sum(nil)), Tokens: fmt.Sprintf("%.8x", tokens.Sum(nil))}
+
+	return Fingerprint{
+		Records: fmt.Sprintf("%.8x", records.Sum(nil)),
+		Tokens:  fmt.Sprintf("%.8x", tokens.Sum(nil)),
+		Scoring: fmt.Sprintf("%.8x", sha256.Sum256(job.Canonical(r.scoring))),
+	}
 }

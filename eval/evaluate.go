@@ -73,7 +73,7 @@ func Evaluate(ctx context.Context, m *predict.Model, file string) (*Result, erro
 }
 
 // EvaluateData evaluates a model, and returns an outcome for each record. It fails if no record can be measured.
-func EvaluateData(ctx context.Context, m *predict.Model, d *Data, o Options) (*Result, error) {
+func EvaluateData(ctx context.Context, m *predict.Model, d *Data, options Options) (*Result, error) {
 	if d == nil || len(d.Examples) == 0 {
 		return nil, job.BadInput(errors.New("there are no records to evaluate on"))
 	}
@@ -82,8 +82,8 @@ func EvaluateData(ctx context.Context, m *predict.Model, d *Data, o Options) (*R
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	if o.FeatureCache != "" {
-		m = predict.WithFeatureCache(m, o.FeatureCache)
+	if options.FeatureCache != "" {
+		m = predict.WithFeatureCache(m, options.FeatureCache)
 	}
 
 	r := &Result{
@@ -95,20 +95,21 @@ func EvaluateData(ctx context.Context, m *predict.Model, d *Data, o Options) (*R
 		Metric:     cmp.Or(d.metric, metricOf(m.Run)),
 		Threshold:  m.Threshold(),
 		Unlabeled:  d.unlabeled,
+		scoring:    d.settings.Scoring,
 		atStepZero: m.AtStepZero,
 	}
 	if m.Task == tasks.Seq2SeqLM {
 		r.lacksPrefix = data.LacksTaskPrefix(model.TaskPrefixes(m.Dir), m.Input, d.Examples)
 	}
 
-	if err := scorerOf(m.Task).measure(ctx, subject{Model: m, data: d}, r, o); err != nil {
+	if err := scorerOf(m.Task).measure(ctx, subject{Model: m, data: d}, r, options); err != nil {
 		return r, err
 	}
 	d.dropTruncated(r)
 
 	// The scorer of GRPO has already generated its answers.
-	if o.Answers > 0 && m.Task.Generates() && m.Task != tasks.GRPO {
-		if err := evaluateAnswers(ctx, m, r, o); err != nil {
+	if options.Answers > 0 && m.Task.Generates() && m.Task != tasks.GRPO {
+		if err := evaluateAnswers(ctx, m, r, options); err != nil {
 			return r, err
 		}
 	}
@@ -119,7 +120,7 @@ func EvaluateData(ctx context.Context, m *predict.Model, d *Data, o Options) (*R
 	if err := checkAnyKnown(r); err != nil {
 		return r, job.BadInput(err)
 	}
-	return withFittedThreshold(m, r, d, o), nil
+	return withFittedThreshold(m, r, d, options), nil
 }
 
 // nothingMeasured returns the error for a result whose records were all left out.

@@ -53,8 +53,7 @@ func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) 
 	}
 
 	spec := file.Spec()
-	settings := inherit(file, r.settings)
-	settings.Input = r.inputFor(file)
+	settings := r.settingsFor(file)
 
 	c, err := r.readAsTrained(ctx, data.ReadSettingsOf(spec), settings.Graders)
 	if err != nil {
@@ -86,19 +85,35 @@ func recipeOfFile(d job.Dataset, changes []string) (recipe.Recipe, error) {
 	return recipe.New("", d).With(append(slices.Clone(changes), "val_set_size=0")...)
 }
 
-// inputFor returns the model's input format, overridden by the keys that a file's recipe sets.
-func (r reader) inputFor(file recipe.Recipe) job.InputFormat {
-	spec := file.Spec()
+// settingsFor returns the settings for evaluating on a file. The keys that affect the scores, such as DPO's beta, have the
+// values that the model was trained with, unless the file's recipe sets them.
+func (r reader) settingsFor(file recipe.Recipe) model.Settings {
+	trained := job.Spec{Objective: r.settings.Objective}
+	trained.Formatting = r.Input.Formatting
+	trained.Loss = r.Input.Loss // A model has these keys even if its run is gone.
+	asked := file.ApplyTo(trained)
 
-	input := r.Input
-	input.TruncationSide = cmp.Or(spec.TruncationSide, input.TruncationSide)
-	input.ChatTemplate = cmp.Or(spec.ChatTemplate, input.ChatTemplate)
-	input.ChatTemplateKwargs = cmp.Or(spec.ChatTemplateKwargs, input.ChatTemplateKwargs)
-	input.Prompts = cmp.Or(spec.CustomPrompts(), input.Prompts)
+	s := model.SettingsOf(file.Spec())
+	s.BaseModel = cmp.Or(s.BaseModel, r.settings.BaseModel)
+	s.Scoring = asked.Scoring
+	s.MaxCompletionLength = asked.MaxCompletionLength
+
+	s.Input = r.Input.With(asked.Formatting, asked.Loss)
+	s.Input.Prompts = cmp.Or(s.CustomPrompts(), s.Input.Prompts)
 	if file.Has("sequence_len") {
-		input.MaxLength = spec.SequenceLen
+		s.Input.MaxLength = s.SequenceLen
 	}
-	return input
+	if file.Has("max_target_length") {
+		s.Input.MaxTargetLength = s.MaxTargetLength
+	}
+
+	// Preference tasks and GRPO compare the model with itself at step 0. Rebuilding that model takes the tuning
+	// method and the seed of the run.
+	if s.InitFrom == "" && r.settings.TaskType.ComparesAnswers() {
+		s.Tuning = r.settings.Tuning
+		s.Seed = r.settings.Seed
+	}
+	return s
 }
 
 // nameLabels replaces numeric labels by the given names. If none are given, it assumes the model's order of
@@ -241,34 +256,4 @@ func (r reader) taskOf(d *Data) (tasks.Task, error) {
 	}
 
 	return task, fmt.Errorf("%s is for task_type %s, and %s is a record of type %s, for %s", r.name, r.Task, first.From, first.Type, task)
-}
-
-// inherit returns the settings for evaluating on a file. Recipe keys that affect the scores, such as DPO's beta,
-// default to the values that the model was trained with.
-func inherit(file recipe.Recipe, trained model.Settings) model.Settings {
-	s := model.SettingsOf(file.Spec())
-	s.BaseModel = cmp.Or(s.BaseModel, trained.BaseModel)
-	s.RPOAlpha = cmp.Or(s.RPOAlpha, trained.RPOAlpha)
-
-	if !file.Has("beta") {
-		s.Beta = trained.Beta
-	}
-	if !file.Has("simpo_gamma") {
-		s.SimPOGamma = trained.SimPOGamma
-	}
-	if !file.Has("max_completion_length") {
-		s.MaxCompletionLength = trained.MaxCompletionLength
-	}
-	if s.Graders == nil {
-		s.Graders = trained.Graders
-	}
-
-	// Preference tasks and GRPO compare the model with itself at step 0. Rebuilding that model takes the tuning
-	// method and the seed of the run.
-	if s.InitFrom == "" && trained.TaskType.ComparesAnswers() {
-		s.Tuning = trained.Tuning
-		s.Seed = trained.Seed
-	}
-
-	return s
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"carillon/data/schema"
+	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/predict"
@@ -79,6 +80,7 @@ type Result struct {
 	// only counts.
 	Unlabeled bool
 
+	scoring         job.Scoring                  // the keys that the outcomes were scored with
 	start           *Result                      // the result of the init_from model, for a task without labels
 	fittedTo        map[metrics.BaselineKind]int // the number of training examples of each linear baseline
 	atStepZero      bool                         // whether the model has its run's initial weights

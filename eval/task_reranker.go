@@ -92,6 +92,7 @@ func rankingLoss(lossType string, scores, targets []float64) float64 {
 		rows[i].Target = float32(targets[i])
 	}
 
-	objective := job.Objective{TaskType: tasks.Reranker, LossType: lossType}
+	objective := job.Objective{TaskType: tasks.Reranker}
+	objective.LossType = lossType
 	return objectives.OfGroups(objective, []objectives.Group{{Rows: rows}}).Loss
 }

@@ -39,7 +39,7 @@ func ReadLabeledOrNot(ctx context.Context, m *predict.Model, d job.Dataset, chan
 	// No column has the name of a label column, so look for one that contains the model's class names.
 	columns := columnsWithClasses(m, rows)
 	if len(columns) == 0 {
-		return readUnlabeled(ctx, m, file, readerOf(m).inputFor(r))
+		return readUnlabeled(ctx, m, file, readerOf(m).settingsFor(r).Input)
 	}
 	if len(columns) == 1 {
 		d.Output = columns[0]

@@ -15,21 +15,19 @@ import (
 type InputFormat struct {
 	Dataset *Dataset `json:"dataset,omitempty"` // the type and the fields of the records; nil if unknown
 
-	Text         string `json:"field_text,omitempty"`    // the record field with the text; "" to use the default names
-	Text2        string `json:"field_text2,omitempty"`   // the field with the second text of a pair
-	InputField   string `json:"field_input,omitempty"`   // the field with an instruction's input; "" to use the default names
-	Template     string `json:"template,omitempty"`      // ChatPrompt, AlpacaPrompt or InstructionPrompt; "" for raw text
-	System       string `json:"system,omitempty"`        // the system message shared by all training conversations
-	SourcePrefix string `json:"source_prefix,omitempty"` // the recipe's source_prefix
+	// These are the recipe's keys. Its graders are not saved, because they can be private programs.
+	Formatting
+	Loss
 
-	// ChatTemplate is the recipe's chat_template. If it is empty, the tokenizer's template is used.
-	ChatTemplate string `json:"chat_template,omitempty"`
+	Text       string `json:"field_text,omitempty"`  // the record field with the text; "" to use the default names
+	Text2      string `json:"field_text2,omitempty"` // the field with the second text of a pair
+	InputField string `json:"field_input,omitempty"` // the field with an instruction's input; "" to use the default names
+	Template   string `json:"template,omitempty"`    // ChatPrompt, AlpacaPrompt or InstructionPrompt; "" for raw text
+	System     string `json:"system,omitempty"`      // the system message shared by all training conversations
 
-	MaxLength    int `json:"max_length,omitempty"`    // sequence_len if the user has set it, otherwise 0
-	AnswerLength int `json:"answer_length,omitempty"` // length of the longest answer in the data, in tokens; 0 if unknown
-
-	TruncationSide     TruncationSide `json:"truncation_side,omitempty"`      // the recipe's truncation_side
-	ChatTemplateKwargs Kwargs         `json:"chat_template_kwargs,omitempty"` // the recipe's chat_template_kwargs
+	MaxLength       int `json:"max_length,omitempty"`        // sequence_len if the user has set it, otherwise 0
+	MaxTargetLength int `json:"max_target_length,omitempty"` // max_target_length if the user has set it, otherwise 0
+	AnswerLength    int `json:"answer_length,omitempty"`     // length of the longest answer in the data, in tokens; 0 if unknown
 
 	// Unit holds the mean and standard deviation of a regression's targets. Inference does not need it, because the
 	// exported model already predicts unstandardized values. A later job compares it with the scale of its own targets.
@@ -41,28 +39,16 @@ type InputFormat struct {
 
 	Prompts       Prompts `json:"prompts,omitzero"`         // the prompts of an embedding model
 	MinDimensions int     `json:"min_dimensions,omitempty"` // the smallest of matryoshka_dims, or 0
-	LossType      string  `json:"loss_type,omitempty"`      // the recipe's loss_type
 
 	// EOSBetweenTexts means that the EOS token separates a reranker's query from its document, unless the
 	// tokenizer adds a separator itself.
 	EOSBetweenTexts bool `json:"eos_between_texts,omitempty"`
-
-	// These copies of recipe keys determine which tokens contribute to the loss.
-	MaxTargetLength int     `json:"max_target_length,omitempty"`
-	MaskHistory     bool    `json:"mask_history,omitempty"`
-	TrainOnInputs   bool    `json:"train_on_inputs,omitempty"`
-	MLMProbability  float64 `json:"mlm_probability,omitempty"`
 }
 
-// Format returns t.Input, completed with the recipe keys that also apply at inference.
-func (t Tokenization) Format() InputFormat {
-	f := t.Input
-	f.ChatTemplate = t.ChatTemplate
-	f.ChatTemplateKwargs = t.ChatTemplateKwargs
-	f.SourcePrefix = t.SourcePrefix
-	f.TruncationSide = t.TruncationSide
-	f.MaskHistory = t.MaskHistory
-	f.TrainOnInputs = t.TrainOnInputs
+// With returns f with a job's keys.
+func (f InputFormat) With(formatting Formatting, loss Loss) InputFormat {
+	f.Formatting = formatting
+	f.Loss = loss
 	return f
 }
 

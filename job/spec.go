@@ -98,20 +98,26 @@ type Data struct {
 	BalanceBy string `json:"balance_by,omitempty"`
 }
 
-// Tokenization says how an example becomes rows of tokens.
-type Tokenization struct {
+// Formatting holds the keys that say how a text is presented to the model. They are saved with the result (InputFormat),
+// and also apply in evaluation and inference.
+type Formatting struct {
 	// ChatTemplate is the chat template: a name (chatml, qwen2, llama3, llama2, gemma, mistral, alpaca or zephyr), a Jinja
 	// file whose name ends in .jinja, or the text of a template.
 	ChatTemplate string `json:"chat_template,omitempty"`
 	// ChatTemplateKwargs are [variables for the chat template](../guides/chat.md#template-variables), such as
 	// {enable_thinking: false}. They are saved with the result, and also apply at inference.
 	ChatTemplateKwargs Kwargs `json:"chat_template_kwargs,omitempty"`
-	// MaskHistory computes the loss only on the last answer of a conversation, not on every answer.
-	MaskHistory bool `json:"mask_history"`
-	// TrainOnInputs computes the loss on prompts too, not only on completions.
-	TrainOnInputs bool `json:"train_on_inputs"`
 	// SourcePrefix is a text to prepend to each source of seq2seq data, such as T5's "summarize: ".
 	SourcePrefix string `json:"source_prefix,omitempty"`
+	// TruncationSide says which part of a long input is removed, in training and at inference: right (its end), left (its
+	// start), or middle, which keeps its head and its tail. With seq2seq_lm it applies to the sources.
+	TruncationSide TruncationSide `json:"truncation_side,omitempty"`
+}
+
+// Tokenization says how an example becomes rows of tokens.
+type Tokenization struct {
+	Formatting
+
 	// Prompts are the prefixes that an embedding model adds to queries and documents, such as {query: "query: ",
 	// document: "passage: "}. They replace all prompts of the base model, and are saved with the result.
 	Prompts map[string]string `json:"prompts,omitempty"`
@@ -125,9 +131,6 @@ type Tokenization struct {
 	MaxTargetLength int `json:"max_target_length,omitempty"`
 	// ExcessLengthStrategy says what to do with examples that are too long: drop, truncate or error.
 	ExcessLengthStrategy string `json:"excess_length_strategy,omitempty"`
-	// TruncationSide says which part of a long input is removed, in training and at inference: right (its end), left (its
-	// start), or middle, which keeps its head and its tail. With seq2seq_lm it applies to the sources.
-	TruncationSide TruncationSide `json:"truncation_side,omitempty"`
 	// SamplePacking packs several short examples into one row. They do not attend to each other.
 	SamplePacking bool `json:"sample_packing"`
 	// PackingStrategy says how SamplePacking fills the rows: bfd (best-fit decreasing, with whole examples) or wrapped
@@ -136,6 +139,36 @@ type Tokenization struct {
 
 	// Input is not a recipe key: it is derived from the data.
 	Input InputFormat `json:"input,omitzero"`
+}
+
+// Loss holds the keys that define the validation loss, and so also the training loss. They are saved with the result
+// (InputFormat), which is later evaluated by the same loss.
+type Loss struct {
+	// MaskHistory computes the loss only on the last answer of a conversation, not on every answer.
+	MaskHistory bool `json:"mask_history,omitempty"`
+	// TrainOnInputs computes the loss on prompts too, not only on completions.
+	TrainOnInputs bool `json:"train_on_inputs,omitempty"`
+	// MLMProbability is the fraction of tokens to predict with masked_lm, in (0, 1]. Of these, 80% are replaced by the mask
+	// token, 10% by random tokens, and 10% are unchanged. Masking is dynamic.
+	MLMProbability float64 `json:"mlm_probability,omitempty"`
+	// LossType is a reranker's loss: logistic (pointwise) or softmax (listwise, over the candidates of a query).
+	LossType string `json:"loss_type,omitempty"`
+	// Beta scales the rewards of dpo and simpo, and is the weight of the odds ratio in orpo. With dpo, a higher value keeps
+	// the model nearer to where it started.
+	Beta float64 `json:"beta,omitempty"`
+	// RPOAlpha is the weight of a supervised term in dpo: the chosen answer's loss per token.
+	RPOAlpha float64 `json:"rpo_alpha,omitempty"`
+	// SimPOGamma is simpo's target margin between the rewards of the chosen and the rejected answer.
+	SimPOGamma *float64 `json:"simpo_gamma,omitempty"`
+}
+
+// Scoring holds the keys that define how a model's outputs are scored. Two losses are comparable only if these keys are
+// equal, so the trials of a study share them.
+type Scoring struct {
+	Loss
+
+	// Graders are up to four [graders](#graders) that score each sampled answer. The reward is their weighted sum.
+	Graders []Grader `json:"graders,omitempty"`
 }
 
 // Objective is the task and its loss.
@@ -154,15 +187,14 @@ type Objective struct {
 	// binary classifier applies it to the second class in Labels. It does not affect training.
 	Threshold float64 `json:"threshold,omitempty"`
 
+	Scoring
+
 	// LabelSmoothingFactor is the share of each target's probability that is spread evenly over all classes, in [0, 1). It
 	// limits overconfidence, and the harm of wrong labels. The validation loss is computed without it.
 	LabelSmoothingFactor float64 `json:"label_smoothing_factor,omitempty"`
 	// TokenDropout is the fraction of input tokens that are replaced by a blank token during training, in [0, 1). It
 	// augments small datasets. The targets do not change.
 	TokenDropout float64 `json:"token_dropout"`
-	// MLMProbability is the fraction of tokens to predict with masked_lm, in (0, 1]. Of these, 80% are replaced by the mask
-	// token, 10% by random tokens, and 10% are unchanged. Masking is dynamic.
-	MLMProbability float64 `json:"mlm_probability,omitempty"`
 	// NeftuneNoiseAlpha is the scale of NEFTune's noise on the embeddings while training; 5 is common.
 	NeftuneNoiseAlpha float64 `json:"neftune_noise_alpha"`
 	// RouterAuxLossCoef is the weight of the [load-balancing loss](../guides/base-models.md#mixtures-of-experts) in a mixture of
@@ -184,15 +216,6 @@ type Objective struct {
 	// MatryoshkaDims are dimensions to which the embeddings can later be truncated, such as [256, 64]. The loss is
 	// summed over these and the full dimension.
 	MatryoshkaDims []int `json:"matryoshka_dims,omitempty"`
-	// LossType is a reranker's loss: logistic (pointwise) or softmax (listwise, over the candidates of a query).
-	LossType string `json:"loss_type,omitempty"`
-	// Beta scales the rewards of dpo and simpo, and is the weight of the odds ratio in orpo. With dpo, a higher value keeps
-	// the model nearer to where it started.
-	Beta float64 `json:"beta,omitempty"`
-	// RPOAlpha is the weight of a supervised term in dpo: the chosen answer's loss per token.
-	RPOAlpha float64 `json:"rpo_alpha,omitempty"`
-	// SimPOGamma is simpo's target margin between the rewards of the chosen and the rejected answer.
-	SimPOGamma *float64 `json:"simpo_gamma,omitempty"`
 	// Temperature divides the logits in grpo, for both sampling and training. For an embedding model, it divides the
 	// cosine similarities in the loss (1/scale in sentence-transformers).
 	Temperature float64 `json:"temperature,omitempty"`
@@ -200,8 +223,6 @@ type Objective struct {
 	NumGenerations int `json:"num_generations,omitempty"`
 	// MaxCompletionLength is the maximum length of a sampled answer, in tokens. SequenceLen limits only the prompt.
 	MaxCompletionLength int `json:"max_completion_length,omitempty"`
-	// Graders are up to four [graders](#graders) that score each sampled answer. The reward is their weighted sum.
-	Graders []Grader `json:"graders,omitempty"`
 
 	// The following fields are not recipe keys. They are derived from the data and the model.
 

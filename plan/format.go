@@ -96,7 +96,7 @@ func (p *Plan) templateAsSaved(saved string) (template string, err error) {
 		return "", nil
 	}
 
-	t, err := chat.OpenFormat(p.Spec.Format(), tok)
+	t, err := chat.OpenFormat(p.Spec.Input.With(p.Spec.Formatting, p.Spec.Loss), tok)
 	if err != nil {
 		return "", err
 	}

@@ -29,7 +29,7 @@ func whole(t *testing.T) job.Spec {
 func TestIdentityStaysTheSame(t *testing.T) {
 	s := whole(t)
 	id := Identity(s, [32]byte{1}, [32]byte{2})
-	const want = "f84710f52607fef2789b724ef63de1985325914f2616a75985043a4fb2cf2159"
+	const want = "a852459eca0210bab2a0aeb0ddcf0d7e263e8a1766ed246542fb1acf4c73a15b"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}

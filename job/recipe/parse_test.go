@@ -109,13 +109,14 @@ func TestParseReadsEveryKey(t *testing.T) {
 			ValSetSize:                0.05,
 		},
 		Tokenization: job.Tokenization{
-			ChatTemplateKwargs:   `{"enable_thinking":false}`,
-			ChatTemplate:         "chatml",
 			PackingStrategy:      "bfd",
-			MaskHistory:          true,
-			SourcePrefix:         "say: ",
 			SequenceLen:          256,
 			ExcessLengthStrategy: "truncate",
+			Formatting: job.Formatting{
+				ChatTemplateKwargs: `{"enable_thinking":false}`,
+				ChatTemplate:       "chatml",
+				SourcePrefix:       "say: ",
+			},
 		},
 		Objective: job.Objective{
 			TaskType:             tasks.SeqCls,
@@ -125,6 +126,7 @@ func TestParseReadsEveryKey(t *testing.T) {
 			TokenDropout:         0.1,
 			NeftuneNoiseAlpha:    5,
 			Threshold:            0.3,
+			Scoring:              job.Scoring{Loss: job.Loss{MaskHistory: true}},
 		},
 		Tuning: job.Tuning{
 			Method:       "lora",

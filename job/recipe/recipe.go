@@ -120,6 +120,17 @@ func (r Recipe) Notes() []string { return slices.Clone(r.notes) }
 // it to read settings that depend on neither, such as base_model.
 func (r Recipe) Spec() job.Spec { return resolve(r, Facts{}).spec }
 
+// ApplyTo returns spec with the values of the keys that the recipe sets. It fills in no defaults, and ignores the keys of a
+// method's section.
+func (r Recipe) ApplyTo(spec job.Spec) job.Spec {
+	for k, w := range r.values {
+		if k.section == "" {
+			k.set(&spec, w.value)
+		}
+	}
+	return spec
+}
+
 // Validate returns the mistakes that can be found without reading the data or the model.
 func (r Recipe) Validate() error { return r.errorOf(resolve(r, Facts{}).problems()) }
 

@@ -90,7 +90,15 @@ func allInFieldOrder() []*key {
 	return slices.Concat(keysInFieldOrder, ofEntries)
 }
 
-// owner returns the struct that declares the key's field.
+// declarer returns the struct that declares the key's field. It is the key's owner, or is embedded in it.
+func (k *key) declarer() reflect.Type {
+	if k.section != "" {
+		return k.owner()
+	}
+	return reflect.TypeFor[job.Spec]().FieldByIndex(k.field.Index[:len(k.field.Index)-1]).Type
+}
+
+// owner returns the struct in whose table the key is listed.
 func (k *key) owner() reflect.Type {
 	if k.section != "" {
 		return k.sectionField.Type.Elem()
@@ -128,7 +136,7 @@ var (
 
 // description returns the comment of the key's field, with keys for the names of fields, and the tasks that accept it.
 func (k *key) description() string {
-	text := fieldComments()[k.owner().Name()+"."+k.field.Name]
+	text := fieldComments()[k.declarer().Name()+"."+k.field.Name]
 	text = subject.ReplaceAllString(text, "") // the row begins with the key
 	text = strings.Replace(text, "one of Methods", describeMethods(), 1)
 

@@ -257,12 +257,8 @@ func (r *resolver) setDerivedFields() {
 // from the records with the settings that inference must repeat, such as prompts and length limits.
 func (r *resolver) inputFormat() job.InputFormat {
 	s := r.spec
-	tokenization := s.Tokenization
-	tokenization.Input = r.facts.Data.Format
 
-	f := tokenization.Format()
-	f.MLMProbability = s.MLMProbability
-	f.LossType = s.LossType
+	f := r.facts.Data.Format.With(s.Formatting, s.Loss)
 	f.Prompts = r.prompts()
 	f.Embeddings = r.embeddings()
 	f.Unit = cmp.Or(s.TargetScale, f.Unit)

@@ -2,6 +2,7 @@ package trial
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math"
 
@@ -64,7 +65,7 @@ func (s Score) Compare(other Score, m metrics.Metric) int {
 	)
 }
 
-// CompareLoss orders scores by their validation loss, the lowest first. Losses on different tokens count as equal.
+// CompareLoss orders scores by their validation loss, the lowest first. Losses that were not measured alike count as equal.
 func (s Score) CompareLoss(other Score) int {
 	if s.Fingerprint != other.Fingerprint {
 		return 0
@@ -80,6 +81,8 @@ func (s Score) CheckComparable(other Score, m metrics.Metric) error {
 	case s.Fingerprint.Records != other.Fingerprint.Records:
 		return fmt.Errorf("they are measured on different records (%d and %d), so their scores cannot be compared",
 			s.Examples, other.Examples)
+	case s.Fingerprint.Scoring != other.Fingerprint.Scoring:
+		return errors.New("they are scored with different losses or graders, so their scores cannot be compared")
 	case isPerToken && s.Fingerprint.Tokens != other.Fingerprint.Tokens:
 		return fmt.Errorf("their losses are measured on different tokens, and cannot be compared: choose a metric such as %s or %s",
 			metrics.RougeL, metrics.BitsPerByte)

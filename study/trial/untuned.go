@@ -16,7 +16,7 @@ func (s *Series) Untuned(ctx context.Context, p *carillon.Plan) (*carillon.Resul
 	spec := s.scoring(p)
 	key, err := json.Marshal([]any{
 		spec.BaseModel, spec.BaseBits(), spec.Fold, spec.Input, p.Report().ValidationTokens,
-		spec.TaskType, spec.Beta, spec.RPOAlpha, spec.SimPOGamma, spec.Graders, spec.Temperature, spec.Pooling,
+		spec.TaskType, spec.Scoring, spec.Temperature, spec.Pooling,
 	})
 	if err != nil {
 		return nil, err

@@ -10,9 +10,13 @@ import (
 	"testing"
 
 	"carillon"
+	"carillon/eval"
 	"carillon/internal/testtool"
 	"carillon/internal/tokenizer/tokenizertest"
+	"carillon/job"
+	"carillon/job/tasks"
 	"carillon/metrics"
+	"carillon/predict"
 	"carillon/study/sweep"
 )
 
@@ -70,6 +74,57 @@ func TestTrialsAreScoredAlikeOrNotRanked(t *testing.T) {
 	must(0, tokenizertest.Write(other, "no no yes yes zz zz", 260, "<|endoftext|>"))
 	if _, err := run("base_model", p.Spec.BaseModel, other); err == nil || !strings.Contains(err.Error(), "different tokens") {
 		t.Errorf("two tokenizers: %v", err)
+	}
+}
+
+// The trials hardly train, so they are equal models, and must get the same loss.
+func TestTrialsAreScoredByTheRecipesLoss(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+
+	for _, tt := range []struct {
+		task  task
+		swept sweep.Dimension
+	}{
+		{candidates, sweep.Dimension{Key: "loss_type", Values: []string{"logistic", "softmax"}}},
+		{preferences.as(tasks.SimPO), sweep.Dimension{Key: "simpo_gamma", Values: []string{"0", "2"}}},
+	} {
+		r := tt.task.recipe(t, tt.task.file(t, 100, 6, ""), "max_steps=1", "learning_rate=1e-12", "head_learning_rate=0")
+		cfg := sweep.Config{Search: sweep.Grid, Space: sweep.Space{tt.swept}}
+		cfg.Dir = t.TempDir()
+
+		rows := must(sweep.Run(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, r)), cfg)).Rows
+		if a, b := rows[0].Rungs[0].Loss, rows[1].Rungs[0].Loss; math.Abs(a-b) > 1e-5 {
+			t.Errorf("%s: equal models have the losses %v and %v", tt.swept.Key, a, b)
+		}
+	}
+}
+
+func TestAFileIsScoredByTheLossOfTheModelUnlessAKeyIsSet(t *testing.T) {
+	t.Parallel()
+	file := job.Dataset{Path: candidates.file(t, 100, 6, "")}
+	result := trained(t, candidates.recipe(t, file.Path, "max_steps=1", "loss_type=softmax"))
+
+	// The copy has no run, so only its own files know the loss.
+	copied := filepath.Join(t.TempDir(), "copy")
+	must(0, os.CopyFS(copied, os.DirFS(result.Export)))
+	m := must(predict.OpenAll(t.Context(), env, predict.OpenOptions{}, []predict.NamedModel{{Path: copied}}))[0]
+	defer m.Close()
+
+	evaluate := func(changes ...string) *eval.Result {
+		return must(eval.EvaluateData(t.Context(), m, must(eval.ReadFile(t.Context(), m, file, changes...)), eval.Options{}))
+	}
+	loss := func(r *eval.Result) float64 { return r.Scores().Values[metrics.Loss] }
+
+	own := evaluate()
+	softmax := evaluate("loss_type=softmax")
+	logistic := evaluate("loss_type=logistic")
+	if loss(own) != loss(softmax) || loss(own) == loss(logistic) {
+		t.Errorf("the loss is %v, with softmax %v, and with logistic %v", loss(own), loss(softmax), loss(logistic))
+	}
+	if own.Fingerprint() != softmax.Fingerprint() || own.Fingerprint() == logistic.Fingerprint() {
+		t.Errorf("the fingerprint is %v, with softmax %v, and with logistic %v",
+			own.Fingerprint(), softmax.Fingerprint(), logistic.Fingerprint())
 	}
 }
 
