@@ -14,6 +14,7 @@ import (
 	"carillon/cluster/ledger"
 	"carillon/cluster/pki"
 	"carillon/cluster/wire"
+	"carillon/job"
 )
 
 // JoinRequest is what a machine sends to get a certificate if it has none that is valid. It
@@ -124,13 +125,19 @@ func (c *Coordinator) revoke(u leader.User, name string) error {
 		}
 	}
 
+	// A revoked coordinator can no longer vote, so it is removed first. The lock keeps it from joining again in between. If it
+	// was the leader, the client repeats the request at the next one.
 	if coordinator, ok := strings.CutPrefix(name, string(pki.Coordinator)+"/"); ok {
 		c.membershipMu.Lock()
 		defer c.membershipMu.Unlock()
 
-		err := c.asLeader(func() error { return c.checkMajority(c.ledger.Voters(), coordinator) })
-		if err != nil {
-			return fmt.Errorf("%s is not revoked: %w", name, err)
+		for _, p := range c.ledger.Servers() {
+			if job.NodeID(p.ID).Name() != coordinator {
+				continue
+			}
+			if err := c.removeFor(u, p.ID); err != nil {
+				return fmt.Errorf("%s is not revoked: %w", name, err)
+			}
 		}
 	}
 	return c.leader.ProposeFor(u, "revoke "+name, ledger.Entry{Revoke: &ledger.Revoke{Name: name}})

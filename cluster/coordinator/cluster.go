@@ -28,7 +28,7 @@ import (
 type ClusterConfig struct {
 	Name      string
 	Listen    string   // host:port of the embedded NATS server; Raft listens on the next port
-	Advertise string   // host at which the others reach this one; "": Listen's host, or detected
+	Advertise string   // HOST or HOST:PORT at which the others reach this one; "": Listen's host, or detected
 	Join      []string // NATS URLs of the cluster's initial coordinators, including this one
 }
 
@@ -221,7 +221,11 @@ func (c *Coordinator) tryToJoin(ctx context.Context, others *wire.Control, peers
 	}
 
 	if len(withLedger) > 0 {
-		if _, err := c.requestPeer(ctx, others, verbAddNonvoter, c.self()); err != nil {
+		_, err := c.requestPeer(ctx, others, verbAddNonvoter, c.self())
+		if refusal, ok := errors.AsType[*wire.RemoteError](err); ok {
+			return nil, fmt.Errorf("the leader does not admit this coordinator: %w", refusal)
+		}
+		if err != nil {
 			return nil, fmt.Errorf("no leader admits this coordinator; if a majority has lost its directories, "+
 				"run carillon cluster coordinators recover on the machine of %s", strings.Join(withLedger, " or "))
 		}
@@ -331,7 +335,8 @@ func (c *Coordinator) votes() bool {
 const removedAnswer = "removed"
 
 // addNonvoter answers verbAddNonvoter: it starts to replicate the ledger to a new coordinator. If an existing member
-// has the same name or address, that coordinator has lost its directory and got a new ID. Its old ID is removed first.
+// has the same name or address, that coordinator has lost its directory and got a new ID. Its old ID is removed first,
+// but only once it has fallen silent, because the newcomer may have been given a running coordinator's bundle by mistake.
 func (c *Coordinator) addNonvoter(payload []byte) ([]byte, error) {
 	var p ledger.Peer
 	if err := json.Unmarshal(payload, &p); err != nil {
@@ -344,11 +349,22 @@ func (c *Coordinator) addNonvoter(payload []byte) ([]byte, error) {
 	err := c.asLeader(func() error {
 		for _, old := range c.ledger.Servers() {
 			hasSameName := job.NodeID(old.ID).Name() == job.NodeID(p.ID).Name()
-			if old.ID != p.ID && (old.Addr == p.Addr || hasSameName) {
+			isReplaced := old.ID != p.ID && (old.Addr == p.Addr || hasSameName)
+			if !isReplaced {
+				continue
+			}
+
+			if c.hears(old) {
+				return fmt.Errorf("coordinator %s at %s has the same name or address, and has been heard lately; "+
+					"if it still runs, start this one with its own name and certificate", old.ID, old.Addr)
+			}
+
+			err := c.removeServer(old.ID, func() error {
 				c.log.Info("coordinator replaced", "id", old.ID, "by", p.ID)
-				if err := c.ledger.RemoveServer(old.ID); err != nil {
-					return err
-				}
+				return nil
+			})
+			if err != nil {
+				return err
 			}
 		}
 

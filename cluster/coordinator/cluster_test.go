@@ -125,6 +125,49 @@ func TestALostDiskIsReplaced(t *testing.T) {
 	}
 }
 
+// One coordinator is down, and its replacement is started with the name of a healthy one.
+func TestANewcomerDoesNotReplaceARunningCoordinator(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, nil, "c1", "c2", "c3")
+	before := c.cluster()
+	leader := c.members[before.Leader].coordinator()
+
+	for _, running := range before.Coordinators {
+		sameName := ledger.Peer{ID: string(job.NewNodeID(job.NodeID(running.ID).Name())), Addr: "127.0.0.1:1"}
+		testtool.Until(t, "a report of "+running.ID, func() bool { return leader.hears(ledger.Peer{ID: running.ID}) })
+
+		payload, _ := json.Marshal(sameName)
+		if _, err := leader.addNonvoter(payload); err == nil || !strings.Contains(err.Error(), "has the same name or address") {
+			t.Errorf("a twin of %s: got %v", running.ID, err)
+		}
+	}
+
+	if after := c.cluster().Coordinators; !slices.Equal(after, before.Coordinators) {
+		t.Errorf("the coordinators are %v; want %v", after, before.Coordinators)
+	}
+}
+
+// If the first revocation left the revoked coordinator among the voters, the second would end the majority.
+func TestRevokedCoordinatorsLeaveTheVoters(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+	c := newTestCluster(t, pkitest.New(t), "c1", "c2", "c3")
+	leader := c.cluster().Leader
+
+	for name := range c.members {
+		if name == leader {
+			continue
+		}
+		if err := c.request(api.VerbRevoke, "coordinator/"+name, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	if now := c.cluster(); !slices.Equal(names(now.Coordinators), []string{leader}) || len(now.Revoked) != 2 {
+		t.Errorf("the coordinators are %v, and %v are revoked; want only %s left", now.Coordinators, now.Revoked, leader)
+	}
+}
+
 func TestARemovedLeaderEnds(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, nil, "c1", "c2", "c3")

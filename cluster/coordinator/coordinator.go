@@ -74,7 +74,7 @@ type Coordinator struct {
 	reports       map[string]receivedReport   // what each coordinator last reported about its health, by id
 
 	// membershipMu is held from a check of raft's membership to the end of the change that relies on it. Without it, a
-	// promotion could undo a removal, and a removal and a revocation could together leave no majority.
+	// promotion could undo a removal, and two removals could together leave no majority.
 	membershipMu sync.Mutex
 }
 

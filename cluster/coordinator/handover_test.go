@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"carillon/cluster/api"
+	"carillon/cluster/ledger"
 	"carillon/cluster/pki/pkitest"
 	"carillon/cluster/wire"
 	"carillon/internal/testtool"
@@ -274,7 +275,10 @@ func TestRevokedCoordinatorIsNotHeard(t *testing.T) {
 	}
 
 	testtool.Until(t, "the leader hears "+revoked.cfg.ID, isHeard)
-	if err := c.request(api.VerbRevoke, "coordinator/"+revoked.cfg.ID, nil); err != nil {
+
+	// VerbRevoke would also remove the coordinator, which then ends. One that is compromised would keep running.
+	revocation := ledger.Entry{Revoke: &ledger.Revoke{Name: "coordinator/" + revoked.cfg.ID}}
+	if err := leader.coordinator().ledger.Propose(t.Context(), revocation); err != nil {
 		t.Fatal(err)
 	}
 	testtool.Until(t, "the leader hears no more of it", func() bool { return !isHeard() })
@@ -289,14 +293,10 @@ func TestRevokedLeaderIsReplaced(t *testing.T) {
 	if err := c.request(api.VerbRevoke, "coordinator/"+revoked, nil); err != nil {
 		t.Fatal(err)
 	}
-	testtool.Until(t, "another one leads", func() bool {
-		for name, m := range c.members {
-			if co := m.coordinator(); name != revoked && co.ledger.Term() > 0 {
-				return c.members[revoked].coordinator().ledger.Term() == 0
-			}
-		}
-		return false
-	})
+	now := c.cluster()
+	if now.Leader == revoked || slices.Contains(names(now.Coordinators), revoked) || !slices.Contains(now.Revoked, "coordinator/"+revoked) {
+		t.Errorf("%s leads %v, and %v are revoked; want %s removed and revoked", now.Leader, now.Coordinators, now.Revoked, revoked)
+	}
 
 	n1 := c.node("n1")
 	c.submit(wire.JobInfo{ID: "j", Spec: testSpec(t, func(s *job.Spec) { s.Nodes = 1 }), Identity: "ee", Steps: 20})

@@ -156,34 +156,43 @@ func (c *Coordinator) remove(u leader.User, id string) error {
 	c.membershipMu.Lock()
 	defer c.membershipMu.Unlock()
 
+	return c.removeFor(u, id)
+}
+
+// removeFor removes a coordinator at a user's request, and records that in the audit log. membershipMu is held.
+func (c *Coordinator) removeFor(u leader.User, id string) error {
 	return c.asLeader(func() error {
-		all := c.ledger.Servers()
-		if !slices.ContainsFunc(all, func(p ledger.Peer) bool { return p.ID == id }) {
+		if !slices.ContainsFunc(c.ledger.Servers(), func(p ledger.Peer) bool { return p.ID == id }) {
 			return nil
 		}
-		if len(all) == 1 {
-			return fmt.Errorf("coordinator %s is the only one, so it cannot be removed", id)
-		}
 
-		remaining := slices.DeleteFunc(c.ledger.Voters(), func(p ledger.Peer) bool { return p.ID == id })
-		if err := c.checkMajority(remaining, ""); err != nil {
-			return fmt.Errorf("coordinator %s is not removed: %w", id, err)
-		}
-
-		// Write the audit log entry first. If the leader is removing itself, it can write nothing afterwards.
-		if err := c.leader.Record(u, "", "remove coordinator "+id); err != nil {
-			return err
-		}
-		return c.ledger.RemoveServer(id)
+		// If the leader is removing itself, it can write nothing afterwards.
+		return c.removeServer(id, func() error { return c.leader.Record(u, "", "remove coordinator "+id) })
 	})
 }
 
-// checkMajority returns an error unless most of the voters work, apart from the coordinator with the excluded name.
-func (c *Coordinator) checkMajority(voters []ledger.Peer, excluded string) error {
+// removeServer is the only way out of raft's membership. It refuses a removal that would leave no majority. Otherwise it calls
+// record, and then removes the coordinator. membershipMu is held.
+func (c *Coordinator) removeServer(id string, record func() error) error {
+	remaining := slices.DeleteFunc(c.ledger.Voters(), func(p ledger.Peer) bool { return p.ID == id })
+	if len(remaining) == 0 {
+		return fmt.Errorf("coordinator %s is the only one, so it cannot be removed", id)
+	}
+	if err := c.checkMajority(remaining); err != nil {
+		return fmt.Errorf("coordinator %s is not removed: %w", id, err)
+	}
+
+	if err := record(); err != nil {
+		return err
+	}
+	return c.ledger.RemoveServer(id)
+}
+
+// checkMajority returns an error unless most of the voters work.
+func (c *Coordinator) checkMajority(voters []ledger.Peer) error {
 	working := 0
 	for _, p := range voters {
-		name := pki.Name{Role: pki.Coordinator, Name: job.NodeID(p.ID).Name()}
-		if c.hears(p) && name.Name != excluded && !slices.Contains(c.ledger.State().Revoked, name.String()) {
+		if c.hears(p) {
 			working++
 		}
 	}

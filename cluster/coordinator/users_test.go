@@ -109,7 +109,7 @@ func TestRevokeRefusesAMistypedName(t *testing.T) {
 			t.Errorf("%s: held %v, %v", name, held, err)
 		}
 	}
-	if _, err := ops.Revoke(t.Context(), "coordinator/c1", true); err == nil || !strings.Contains(err.Error(), "no majority") {
+	if _, err := ops.Revoke(t.Context(), "coordinator/c1", true); err == nil || !strings.Contains(err.Error(), "is the only one") {
 		t.Errorf("the only coordinator: got %v", err)
 	}
 	if revoked := c.cluster().Revoked; len(revoked) != 2 {

@@ -19,7 +19,8 @@ func revokeCommand() *cobra.Command {
 	cmd := clusterVerb("revoke ROLE/NAME", "Revokes access to a cluster",
 		`Revokes a coordinator's, a node's or a user's access to the cluster, permanently. Its connections
 are closed, and no certificate with that name is accepted any more. To admit the machine
-again, give it another name. A user's open jobs are held. It needs an administrator's certificate.
+again, give it another name. A user's open jobs are held, and a coordinator is removed from the
+voters first. It needs an administrator's certificate.
 
 With token/ID or --token-file, no machine can join with that token any more. Those that have
 joined stay.`, nil,
