@@ -15,12 +15,15 @@ func runsOnAWS(firmware func(name string) string) bool {
 	return firmware("sys_vendor") == "Amazon EC2" || strings.Contains(firmware("product_version"), "amazon")
 }
 
+// awsTimeout bounds a request to the metadata service.
+const awsTimeout = 5 * time.Second
+
 // monitorAWS polls the instance metadata service for a spot interruption, a scale-in and a rebalance
 // recommendation. AWS_EC2_METADATA_SERVICE_ENDPOINT replaces the service's address.
 // (AWS, EC2 User Guide: "Spot Instance interruption notices", "EC2 instance rebalance
 // recommendations".)
 func monitorAWS(ctx context.Context, notify func(Notice)) {
-	client := imds.New(imds.Options{})
+	client := imds.New(imds.Options{HTTPClient: metadataClient(awsTimeout)})
 	poll(ctx, pollInterval, func() {
 		var action struct {
 			Action string    `json:"action"` // terminate, stop or hibernate

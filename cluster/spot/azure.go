@@ -41,8 +41,7 @@ func monitorAzure(ctx context.Context, notify func(Notice)) {
 }
 
 func monitorAzureAt(ctx context.Context, endpoint string, notify func(Notice)) {
-	// The empty Transport ignores the proxy settings, because the service refuses proxies.
-	client := &http.Client{Timeout: azureTimeout, Transport: &http.Transport{}}
+	client := metadataClient(azureTimeout)
 	name := ""
 
 	poll(ctx, azurePollInterval, func() {

@@ -2,7 +2,6 @@ package spot
 
 import (
 	"context"
-	"net/http"
 	"sync"
 	"time"
 
@@ -20,7 +19,7 @@ func runsOnGoogle(firmware func(name string) string) bool {
 // seconds ahead, and host maintenance. GCE_METADATA_HOST replaces the server's address.
 // (Google Cloud, Compute Engine: "Preemption detection", "Host maintenance events".)
 func monitorGoogle(ctx context.Context, notify func(Notice)) {
-	client := metadata.NewClient(&http.Client{Timeout: googleTimeout})
+	client := metadata.NewClient(metadataClient(googleTimeout))
 
 	var wg sync.WaitGroup
 	wg.Go(func() {

@@ -11,6 +11,7 @@ package spot
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -138,4 +139,10 @@ func poll(ctx context.Context, interval time.Duration, request func()) {
 		case <-ctx.Done():
 		}
 	}
+}
+
+// metadataClient returns an HTTP client for a cloud's metadata service. It ignores http_proxy, because the service answers
+// only the machine itself.
+func metadataClient(timeout time.Duration) *http.Client {
+	return &http.Client{Timeout: timeout, Transport: &http.Transport{}}
 }

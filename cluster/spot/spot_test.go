@@ -254,3 +254,38 @@ func TestParseCloud(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 }
+
+// Go reads http_proxy only once in a process, so the test runs in a new one.
+func TestNoticesBypassAProxy(t *testing.T) {
+	if os.Getenv("http_proxy") != deadProxy {
+		child := testtool.Command(t, os.Args[0], "-test.run=^"+t.Name()+"$")
+		child.Env = append(os.Environ(), "http_proxy="+deadProxy, "HTTP_PROXY="+deadProxy, "no_proxy=", "NO_PROXY=")
+		if out, err := child.CombinedOutput(); err != nil {
+			t.Errorf("%v\n%s", err, out)
+		}
+		return
+	}
+
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case "/latest/meta-data/autoscaling/target-lifecycle-state":
+			fmt.Fprint(w, "Terminated")
+		case "/computeMetadata/v1/instance/preempted":
+			w.Header().Set("Metadata-Flavor", "Google")
+			fmt.Fprint(w, "TRUE")
+		default:
+			http.NotFound(w, r)
+		}
+	}))
+	defer server.Close()
+
+	// Go exempts 127.0.0.1 from a proxy. The address 0.0.0.0 leads to this machine too, but is not exempt.
+	address := strings.Replace(server.Listener.Addr().String(), "127.0.0.1", "0.0.0.0", 1)
+	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", "http://"+address)
+	t.Setenv("GCE_METADATA_HOST", address)
+
+	first(t, monitorAWS, leave)
+	first(t, monitorGoogle, leave)
+}
+
+const deadProxy = "http://127.0.0.1:1"
