@@ -35,7 +35,8 @@ func connect(a Address) (*Store, error) {
 		return s, err
 	}
 
-	s.credentials = credentials.New(newChain())
+	s.sources = newChain()
+	s.credentials = credentials.New(s.sources)
 	client, err := minio.New(u.Host, &minio.Options{
 		Creds:        s.credentials,
 		Secure:       u.Scheme == "https",

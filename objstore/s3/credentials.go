@@ -8,9 +8,12 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
+	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
@@ -23,12 +26,16 @@ type source struct {
 }
 
 // chain tries the sources in the same order as AWS's own tools, and uses the first credentials that it finds until
-// they expire. It replaces minio-go's chain, which does not report why each source has failed. It needs no mutex,
-// because credentials.Credentials holds its own lock while it calls the chain.
+// they expire or the store refuses them. It replaces minio-go's chain, which does not report why each source has failed.
+// It needs no mutex, because credentials.Credentials holds its own lock while it calls the chain.
 type chain struct {
 	sources []source
 	current credentials.Provider
 	last    credentials.Value // the most recently retrieved credentials
+
+	// isSessionExpired says that the session token in the environment has expired. Nothing can renew that token, so the
+	// other sources are tried first from then on.
+	isSessionExpired atomic.Bool
 }
 
 var _ credentials.Provider = (*chain)(nil)
@@ -63,11 +70,14 @@ func hasRole() bool {
 func roleClient() *http.Client {
 	dialer := &net.Dialer{Timeout: 2 * time.Second}
 	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	return &http.Client{
-		Timeout:       10 * time.Second,
-		CheckRedirect: stay,
-		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: dialer.DialContext},
+
+	// A web identity is exchanged at a public service. The services for a machine's or a container's role answer only the
+	// machine itself, so a proxy cannot reach them.
+	transport := &http.Transport{DialContext: dialer.DialContext}
+	if os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "" {
+		transport.Proxy = http.ProxyFromEnvironment
 	}
+	return &http.Client{Timeout: 10 * time.Second, CheckRedirect: stay, Transport: transport}
 }
 
 // roleEndpoint returns the URL of the service for a role's credentials; "" for AWS's own.
@@ -89,8 +99,13 @@ func (c *chain) Retrieve() (credentials.Value, error) {
 // RetrieveWithCredContext implements credentials.Provider. A role's credentials are renewed
 // long before they expire; if that fails, the old ones are used while they are valid.
 func (c *chain) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+	sources := c.sources
+	if c.isSessionExpired.Load() {
+		sources = slices.Concat(sources[1:], sources[:1]) // The environment is the first source.
+	}
+
 	var reasons []string
-	for _, s := range c.sources {
+	for _, s := range sources {
 		v, err := s.RetrieveWithCredContext(cc)
 		if err == nil && v.AccessKeyID != "" && v.SecretAccessKey != "" {
 			c.current = s.Provider
@@ -135,3 +150,25 @@ func (c *chain) IsExpired() bool {
 	}
 	return c.current.IsExpired()
 }
+
+// reloadCredentials makes the next request read the credentials again, after the store has refused one. Stores differ in how they
+// report a deleted key, so any refusal counts. But only an expired token changes the order of the sources, because a user may have
+// chosen credentials for their narrow permissions.
+func (s *Store) reloadCredentials(r minio.ErrorResponse) {
+	if isExpiredToken(r) && os.Getenv(SessionTokenEnv) != "" {
+		s.sources.isSessionExpired.Store(true)
+	}
+	s.credentials.Expire()
+}
+
+// isExpiredToken reports whether r is how AWS or MinIO answers a request with a session token that is no longer valid.
+func isExpiredToken(r minio.ErrorResponse) bool {
+	switch r.Code {
+	case "ExpiredToken", "ExpiredTokenException", "InvalidToken", "InvalidTokenId", "TokenRefreshRequired", minio.InvalidAccessKeyID:
+		return true
+	}
+	return hasNoMessage(r)
+}
+
+// SessionTokenEnv is the environment variable that temporary credentials have besides their keys, as after an SSO login.
+const SessionTokenEnv = "AWS_SESSION_TOKEN"

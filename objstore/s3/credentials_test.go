@@ -181,6 +181,65 @@ func testRenewal(t *testing.T, server *s3test.Server, method string) {
 	}
 }
 
+// An agent rewrites the credentials file, and the old key is deleted.
+func TestARotatedKeyIsRead(t *testing.T) {
+	server := s3test.Start(t, false)
+	file := filepath.Join(clearCredentials(t), ".aws", "credentials")
+	writeKey := func(key string) {
+		writeFile(t, file, fmt.Sprintf("[default]\naws_access_key_id = %s\naws_secret_access_key = %s\n", key, s3test.SecretKey))
+	}
+
+	writeKey("deleted")
+	s := open(t, server)
+	if err := s.Remove(t.Context(), "x"); err == nil {
+		t.Fatal("the store accepts an unknown key")
+	}
+
+	writeKey(s3test.AccessKey)
+	mustPut(t, s)
+}
+
+// launch passes the user's credentials on to hosts that may have a role of their own.
+func TestAnExpiredSessionTokenDoesNotHideTheRole(t *testing.T) {
+	server := s3test.Start(t, false)
+
+	for _, tt := range []struct {
+		token    string
+		status   int
+		code     string
+		usesRole bool
+	}{
+		{"session", http.StatusBadRequest, "ExpiredToken", true},
+		{"session", http.StatusForbidden, "InvalidAccessKeyId", true},
+		{"session", http.StatusForbidden, "AccessDenied", false},
+		{"session", http.StatusBadRequest, "BadDigest", false},
+		{"", http.StatusForbidden, "InvalidAccessKeyId", false},
+	} {
+		t.Run(tt.token+" "+tt.code, func(t *testing.T) {
+			clearCredentials(t)
+			role := httptest.NewServer(http.HandlerFunc(metadata))
+			t.Cleanup(role.Close)
+			t.Setenv("AWS_EC2_METADATA_DISABLED", "")
+			t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", role.URL)
+			t.Setenv("AWS_REGION", "us-east-1")
+			t.Setenv("AWS_ACCESS_KEY_ID", "unknown")
+			t.Setenv("AWS_SECRET_ACCESS_KEY", "unknown")
+			t.Setenv(SessionTokenEnv, tt.token)
+
+			s, n := faulty(t, server)
+			n.expect(http.MethodDelete, answers(tt.status, tt.code))
+			if err := s.Remove(t.Context(), "x"); err == nil {
+				t.Fatal("the first request was not refused")
+			}
+
+			// The real server knows only the role's key.
+			if err := s.Remove(t.Context(), "x"); (err == nil) != tt.usesRole {
+				t.Errorf("the second request: %v; want the role to be used: %v", err, tt.usesRole)
+			}
+		})
+	}
+}
+
 // The service for a role's credentials fails: the old ones are used while they are valid, and
 // after that the error is temporary.
 func TestAFailingRoleServiceIsATemporaryError(t *testing.T) {

@@ -23,7 +23,7 @@ var (
 )
 
 // explain prefixes an error with the operation, and translates it to an error of package objstore, such as
-// ErrNotExist. If a person must act, the message says what to do. If the server reports an expired token, explain
+// ErrNotExist. If a person must act, the message says what to do. If the server has refused the request, explain
 // also invalidates the cached credentials.
 func (s *Store) explain(ctx context.Context, op string, err error) error {
 	if err == nil {
@@ -55,10 +55,16 @@ func (s *Store) explain(ctx context.Context, op string, err error) error {
 		// This counts as temporary, because most machines correct their clocks themselves.
 		return fmt.Errorf("%s: %w: the clock of this machine is wrong, it says %s: set it, or start a time service such as chrony",
 			op, objstore.ErrTemporary, time.Now().UTC().Format(time.DateTime+" MST"))
+	case isTemporary(r) && !isExpiredToken(r):
+		return fmt.Errorf("%s: %w: %s", op, objstore.ErrTemporary, describe(r))
+	}
+
+	s.reloadCredentials(r)
+
+	switch {
+	case hasNoMessage(r):
+		return fmt.Errorf("%s: %w: %s answers 400 Bad Request, as it does if a session token has expired", op, objstore.ErrTemporary, s)
 	case isTemporary(r):
-		if strings.HasPrefix(r.Code, "ExpiredToken") || hasNoMessage(r) {
-			s.credentials.Expire() // The next attempt fetches new credentials.
-		}
 		return fmt.Errorf("%s: %w: %s", op, objstore.ErrTemporary, describe(r))
 	case r.StatusCode == http.StatusForbidden || r.StatusCode == http.StatusUnauthorized:
 		return errcode.Wrap(errcode.StoreUnavailable, fmt.Errorf("%s: %s refuses these credentials: %s", op, s, describe(r)))

@@ -41,7 +41,8 @@ type Store struct {
 	address      Address
 	endpoint     string // URL in use
 	core         minio.Core
-	credentials  *credentials.Credentials
+	sources      *chain
+	credentials  *credentials.Credentials // the cached credentials of sources
 	sse          encrypt.ServerSide
 	stallTimeout time.Duration
 }
