@@ -54,7 +54,7 @@ type Config struct {
 	Dir          string    // directory for the certificate, shards and base models
 	CacheSize    int64     // bytes of shards and base models that Dir keeps between jobs
 	Listen       string    // host:port of the first node; further nodes use the next ports; "": a default
-	Advertise    string    // host at which other nodes reach this machine; "": detected
+	Advertise    string    // HOST or HOST:PORT at which other nodes reach this machine; "": detected
 	ViaHub       bool      // do not listen: other nodes reach this machine through a coordinator
 	Devices      []Device
 	MaxFailing   time.Duration   // how long the machine may be unable to train before it leaves; 0: no limit

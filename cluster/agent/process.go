@@ -106,12 +106,27 @@ func (a *agent) nodeArgs(s NodeStart, c backend.Choice) (_ []string, err error) 
 	}
 
 	if !cfg.ViaHub {
-		cfg.Advertise = a.cfg.Advertise
+		if cfg.Advertise, err = a.advertisedAddress(s.Device); err != nil {
+			return nil, err
+		}
 		if cfg.Listen, err = a.listenAddress(s.Device); err != nil {
 			return nil, err
 		}
 	}
 	return cfg.Args(c, a.certFiles()), nil
+}
+
+// advertisedAddress returns the address at which others reach a device's node. Mapped ports are consecutive, like those that
+// the nodes listen on.
+func (a *agent) advertisedAddress(device int) (string, error) {
+	_, port, err := wire.SplitAdvertised(a.cfg.Advertise)
+	if err != nil {
+		return "", err
+	}
+	if port == "" {
+		return a.cfg.Advertise, nil
+	}
+	return wire.OffsetPort(a.cfg.Advertise, device)
 }
 
 // listenAddress returns the address of a device's node. Each device has its own port.

@@ -47,7 +47,7 @@ type Config struct {
 	Name          string        // display name, unique in the job
 	Coordinators  []string      // NATS addresses of all coordinators
 	Listen        string        // host:port of the node's own server; "" means any free port of 127.0.0.1
-	Advertise     string        // host at which other nodes reach this one; "" means the host of Listen
+	Advertise     string        // HOST or HOST:PORT at which other nodes reach this one; "" means the host of Listen
 	ViaHub        bool          // accept no connections, and let other nodes connect through a coordinator
 	Identity      *pki.Identity // nil disables encryption, which is only for 127.0.0.1
 	Leave         <-chan string // receives the reason once, if the node should leave; may be nil

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -124,10 +125,33 @@ type advertiser struct {
 	checked time.Time
 }
 
-// newAdvertiser uses the given host, or else the address on which the server listens. If that is every address, it detects the host.
-func newAdvertiser(srv *server.Server, host string, coordinators []string) (_ *advertiser, err error) {
+// SplitAdvertised splits an advertised address, which is HOST, or HOST:PORT if a port is mapped to another. port is "" in the first case.
+func SplitAdvertised(address string) (host, port string, err error) {
+	host, port, err = net.SplitHostPort(address)
+	if err != nil {
+		host = strings.TrimSuffix(strings.TrimPrefix(address, "["), "]")
+		if _, notIP := netip.ParseAddr(host); notIP != nil && strings.Contains(host, ":") {
+			return "", "", fmt.Errorf("advertised address %q: expected HOST or HOST:PORT", address)
+		}
+		return host, "", nil
+	}
+
+	if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 {
+		return "", "", fmt.Errorf("advertised address %q: expected a port from 1 to 65535", address)
+	}
+	return host, port, nil
+}
+
+// newAdvertiser uses the given address. Its host and its port default to those on which the server listens. If that is every
+// address, it detects the host.
+func newAdvertiser(srv *server.Server, address string, coordinators []string) (*advertiser, error) {
+	host, port, err := SplitAdvertised(address)
+	if err != nil {
+		return nil, err
+	}
+
 	listen := srv.Addr().(*net.TCPAddr)
-	a := &advertiser{host: host, port: strconv.Itoa(listen.Port), checked: time.Now()}
+	a := &advertiser{host: host, port: cmp.Or(port, strconv.Itoa(listen.Port)), checked: time.Now()}
 
 	switch {
 	case host != "":

@@ -3,6 +3,7 @@ package wire
 import (
 	"errors"
 	"net/netip"
+	"regexp"
 	"testing"
 
 	"carillon/internal/testtool"
@@ -34,4 +35,27 @@ func TestALostAddressIsReplaced(t *testing.T) {
 
 	a := &advertiser{host: "192.0.2.7", port: "7402", coordinators: []string{invalid, "nats://127.0.0.1:7400"}}
 	testtool.Until(t, "the new address", func() bool { return a.url() == "nats://127.0.0.1:7402" })
+}
+
+func TestAnAdvertisedPortReplacesTheOneThatIsListenedOn(t *testing.T) {
+	for advertised, want := range map[string]string{
+		"203.0.113.7:40002": `^nats://203\.0\.113\.7:40002$`,
+		"[fd00::2]:40002":   `^nats://\[fd00::2\]:40002$`,
+		"fd00::2":           `^nats://\[fd00::2\]:\d+$`,
+		"gpu1":              `^nats://gpu1:\d+$`,
+		"gpu1:ssh":          "expected a port from 1 to 65535",
+		"nats://gpu1:1":     "expected HOST or HOST:PORT",
+	} {
+		var got string
+		if h, err := Serve(HubConfig{Listen: "127.0.0.1:0", Advertise: advertised, Log: quiet}); err != nil {
+			got = err.Error()
+		} else {
+			got = h.Addr()
+			h.Close()
+		}
+
+		if !regexp.MustCompile(want).MatchString(got) {
+			t.Errorf("%s: got %s; want %s", advertised, got, want)
+		}
+	}
 }

@@ -21,7 +21,7 @@ import (
 // HubConfig configures a Hub. Listen and Log are required.
 type HubConfig struct {
 	Listen       string        // host:port; a restarted coordinator keeps its port
-	Advertise    string        // host at which others reach this server; "": Listen's host, or detected
+	Advertise    string        // HOST or HOST:PORT at which others reach this server; "": Listen's host, or detected
 	Coordinators []string      // their URLs; needed only to detect that host
 	Identity     *pki.Identity // nil disables TLS, which is allowed only on loopback addresses
 	AllowJoin    bool          // machines without a certificate may request one

@@ -31,7 +31,7 @@ type Config struct {
 	Job          job.ID
 	Self         job.NodeID
 	Listen       string        // address of the node's own server; "127.0.0.1:0": any free port on loopback
-	Advertise    string        // host at which others reach the node; "": Listen's host, or detected
+	Advertise    string        // HOST or HOST:PORT at which others reach the node; "": Listen's host, or detected
 	Coordinators []string      // their URLs; needed only to detect that host
 	Hubs         []string      // optional coordinator URLs; if set, one of them relays for the node, which opens no port
 	OnHubLost    func(error)   // called when the connection to that coordinator ends; must not block; may be nil

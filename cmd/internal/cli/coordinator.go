@@ -56,7 +56,8 @@ coordinators only. Except on loopback a certificate is needed (carillon cluster 
 	flags.StringVar(&f.name, "name", "", "name of this coordinator (default: the host's name)")
 	flags.StringVar(&f.listen, "listen", fmt.Sprintf(":%d", wire.HubPort), "`host:port` to listen on; the next port is used, too")
 	flags.StringVar(&f.advertise, "advertise", "",
-		"`host` at which others reach this coordinator (default: its address as the others see it)")
+		"`host` at which others reach this coordinator, or host:port if its two ports are mapped to that one and the next "+
+			"(default: its address as the others see it)")
 	flags.StringVar(&f.join, "coordinators", "", "the first coordinators, this one included: `host` or host:port, separated by commas")
 	flags.StringVar(&f.dir, "dir", "", "`directory` for the ledger and the metrics of this coordinator; do not share it")
 	flags.StringVar(&f.store, "store", "", "`address` of the object store: s3://BUCKET/PREFIX, or a directory that all machines share")

@@ -72,7 +72,8 @@ long it takes; a second signal ends it at once.`,
 		"`host:port` for connections from other nodes; each further device takes the next port (default: port 7402 on all addresses; "+
 			"on loopback any port); with none, a coordinator relays all gradients of this machine")
 	flags.StringVar(&f.advertise, "advertise", "",
-		"`host` at which other nodes reach this machine (default: its address as the coordinators see it)")
+		"`host` at which other nodes reach this machine, or host:port if its port is mapped to another "+
+			"(default: its address as the coordinators see it)")
 	flags.StringVar(&f.devices, "devices", "all", "devices to offer: all, cpu, cpu:N (N processes), cuda:0,1, tpu or go")
 	flags.StringVar(&f.backend, "backend", "", "compute backend for all devices, such as a plugin: cuda:FILE or tpu:FILE")
 	flags.BoolVar(&f.offline, "offline", false, "do not download a compute backend")
@@ -148,6 +149,10 @@ func (f nodeFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 	cfg.AllowPrograms = f.allowPrograms
 	cfg.Backend = run.Env{Offline: f.offline, OnEvent: newView(cmd.ErrOrStderr()).show}.BackendOptions(0)
 	cfg.MaxFailing = f.maxFailing
+
+	if _, _, err := wire.SplitAdvertised(f.advertise); err != nil {
+		return cfg, usage(cmd, "--advertise: %v", err)
+	}
 
 	if f.listen == "none" {
 		if f.advertise != "" {
