@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"carillon/backend"
@@ -16,6 +17,7 @@ import (
 	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/objstore/open"
+	"carillon/objstore/s3"
 	"carillon/run"
 )
 
@@ -148,11 +150,17 @@ func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err err
 		Env:           append(slices.Clip(open.Env), backend.FlagsEnv, xlaplugin.IndexEnv),
 		LogDir:        t.run.Path(run.LogDir),
 		Note:          t.env.Note,
+		Progress:      t.env.Progress,
 		Offline:       t.env.Offline,
 		AllowPrograms: t.spec.RunsPrograms(), // Grader scripts are allowed, because they run on the user's own machines.
 	}
 	if cfg.Hosts, cfg.Runner, err = h.machines(ctx); err != nil {
 		return cfg, err
+	}
+
+	if strings.HasPrefix(store, s3.Scheme) && os.Getenv(s3.SessionTokenEnv) != "" {
+		t.env.Emit(run.Warning{Text: "the hosts get your " + s3.SessionTokenEnv + ", which they cannot renew; once it has expired, " +
+			"the job can save only if the hosts have a role or a profile of their own that may use the store"})
 	}
 	return cfg, os.MkdirAll(cfg.LogDir, 0o755)
 }

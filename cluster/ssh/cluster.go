@@ -32,7 +32,10 @@ type Config struct {
 	Port          int          // the coordinators' NATS port; raft uses Port+1, and nodes Port+2 and above
 	Env           []string     // names of environment variables to pass on, such as the credentials of the store
 	LogDir        string       // local directory for the logs of the remote processes
-	Note          func(string) // receives progress messages for the user
+	Note          func(string) // receives messages for the user
+
+	// Progress receives how many megabytes of the program have been copied to all hosts together.
+	Progress func(what string, done, total int)
 }
 
 // Cluster is a running cluster.
@@ -46,12 +49,8 @@ type Cluster struct {
 	hostOf       map[*subprocess.Process]int // index in cfg.Hosts
 }
 
-const (
-	// installTimeout bounds the copying of files to the hosts.
-	installTimeout = 2 * time.Minute
-	// stopTimeout is how long the remote processes may take to end.
-	stopTimeout = 30 * time.Second
-)
+// stopTimeout is how long the remote processes may take to end.
+const stopTimeout = 30 * time.Second
 
 // These offsets are added to Config.Port. Offset 1 is taken by the coordinators' Raft port.
 const (
@@ -150,11 +149,9 @@ func (c *Cluster) Coordinators() string { return strings.Join(c.addresses(), ","
 // Identity returns the user's certificate and key.
 func (c *Cluster) Identity() (*pki.Identity, error) { return pki.Load(pki.FilesIn(c.path("user"))) }
 
-// install copies the program to all hosts, in parallel.
+// install copies the program to all hosts, in parallel. It has no deadline, because the uplink may be slow. If a connection dies,
+// the progress stops, and SSH's keepalive ends the copy after half an hour.
 func (c *Cluster) install(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, installTimeout, fmt.Errorf("not reached within %v", installTimeout))
-	defer cancel()
-
 	programs, err := readPrograms(c.cfg.Program, c.cfg.OtherPrograms)
 	if err != nil {
 		return err
@@ -162,9 +159,11 @@ func (c *Cluster) install(ctx context.Context) error {
 
 	c.programs = make([]string, len(c.cfg.Hosts))
 	errs := make([]error, len(c.cfg.Hosts))
+	progress := &copyProgress{report: c.cfg.Progress}
+
 	var all sync.WaitGroup
 	for i, h := range c.cfg.Hosts {
-		all.Go(func() { c.programs[i], errs[i] = c.cfg.installProgram(ctx, h, programs) })
+		all.Go(func() { c.programs[i], errs[i] = c.cfg.installProgram(ctx, h, programs, progress) })
 	}
 	all.Wait()
 	return errors.Join(errs...)
@@ -253,11 +252,11 @@ func (c Config) devicesOf(h Host) (string, error) {
 		h.Name, h.Slots, c.Devices)
 }
 
-// listen returns the listen address of a process: on the host's IP address if the host file
-// has it, otherwise on all interfaces.
+// listen returns the listen address of a process. That is on all interfaces, because a cloud translates a machine's public
+// address, which is therefore on none of them. Only a host on loopback stays there.
 func (c *Cluster) listen(h Host, portOffset int) string {
 	host := ""
-	if net.ParseIP(h.Addr()) != nil {
+	if net.ParseIP(h.Addr()).IsLoopback() {
 		host = h.Addr()
 	}
 	return net.JoinHostPort(host, strconv.Itoa(c.cfg.Port+portOffset))

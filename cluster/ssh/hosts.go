@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"net"
+	"net/netip"
 	"os"
 	"strconv"
 	"strings"
@@ -99,14 +100,9 @@ func parseHosts(r io.Reader) (hosts []Host, err error) {
 
 func parseHost(line string) (h Host, err error) {
 	fields := strings.Fields(line)
-	h.Name = fields[0]
-	slots := ""
 
-	// MPICH writes the slots as host:N.
-	isIP := net.ParseIP(h.Name) != nil // An IPv6 address has colons, too.
-	if !isIP {
-		h.Name, slots, _ = strings.Cut(h.Name, ":")
-	}
+	var slots string
+	h.Name, slots = splitSlots(fields[0])
 
 	for _, field := range fields[1:] {
 		key, value, ok := strings.Cut(field, "=")
@@ -127,8 +123,23 @@ func parseHost(line string) (h Host, err error) {
 		}
 	}
 
-	if h.Name == "" || strings.HasPrefix(h.Name, "-") || strings.ContainsAny(h.Name, "'\"\\;&|<>$`") {
+	_, notIP := netip.ParseAddr(h.Addr())
+	hasStrayColon := strings.Contains(h.Addr(), ":") && notIP != nil
+	if h.Addr() == "" || hasStrayColon || strings.HasPrefix(h.Name, "-") || strings.ContainsAny(h.Name, "'\"\\;&|<>$`") {
 		return h, fmt.Errorf("%q is not a host name", h.Name)
 	}
 	return h, nil
+}
+
+// splitSlots splits host:N, as MPICH writes the slots. An IPv6 address has colons too, so it needs brackets before :N. The
+// name that is returned has none, as ssh expects.
+func splitSlots(word string) (name, slots string) {
+	at := strings.LastIndexByte(word, '@') + 1
+	user := word[:at]
+	host := word[at:]
+
+	if withoutBrackets, slots, err := net.SplitHostPort(host); err == nil {
+		return user + withoutBrackets, slots
+	}
+	return user + strings.TrimSuffix(strings.TrimPrefix(host, "["), "]"), ""
 }

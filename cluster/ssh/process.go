@@ -56,9 +56,8 @@ func (c *Cluster) start(i int, name string, args []string, secrets ...string) er
 		}
 	}
 	script := fmt.Sprintf(`%s; dir="$host/%s"; set -- %s; %s`, c.directories(i), args[0], strings.Join(words, " "), processScript)
-	script = strings.ReplaceAll(script, "\n", "; ") // A login shell such as csh refuses a quoted newline.
 
-	p, err := startScript(c.cfg.Runner, c.cfg.Hosts[i], name, script, filepath.Join(c.cfg.LogDir, name+".log"))
+	p, err := startScript(c.cfg.Runner, c.cfg.Hosts[i], name, oneLine(script), filepath.Join(c.cfg.LogDir, name+".log"))
 	if err != nil {
 		return err
 	}
@@ -67,6 +66,9 @@ func (c *Cluster) start(i int, name string, args []string, secrets ...string) er
 
 	return p.WriteStdin(input)
 }
+
+// oneLine joins the lines of a script, because a login shell such as csh refuses a quoted newline.
+func oneLine(script string) string { return strings.ReplaceAll(script, "\n", "; ") }
 
 // scriptInput returns the standard input for processScript. It consists of two lists, and an empty line ends each:
 //   - the secret files, each as its name and its bytes in printf's octal escapes, such as `token \141\142`;

@@ -6,8 +6,10 @@ import (
 	"debug/buildinfo"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
+	"sync"
 
 	"github.com/dustin/go-humanize/english"
 
@@ -94,7 +96,7 @@ func (p program) remotePath() string { return "$HOME/.cache/carillon/bin/carillo
 
 // installProgram copies the program for a host's platform to that host, unless it is there already. It returns
 // the program's remotePath.
-func (c Config) installProgram(ctx context.Context, h Host, all programs) (string, error) {
+func (c Config) installProgram(ctx context.Context, h Host, all programs, progress *copyProgress) (string, error) {
 	uname, err := runScript(ctx, c.Runner, h, "uname -sm", nil)
 	if err != nil {
 		return "", err
@@ -119,9 +121,57 @@ func (c Config) installProgram(ctx context.Context, h Host, all programs) (strin
 	}
 	defer f.Close()
 
-	script := fmt.Sprintf(
-		`set -e; mkdir -p "$(dirname "%[1]s")"; t="%[1]s.$$"; cat > "$t"; chmod 755 "$t"; mv "$t" "%[1]s"; "%[1]s" --version`,
-		p.remotePath())
-	_, err = runScript(ctx, c.Runner, h, script, f)
+	info, err := f.Stat()
+	if err != nil {
+		return "", err
+	}
+	progress.add(0, info.Size())
+
+	script := fmt.Sprintf(`program="%s"; size=%d; %s`, p.remotePath(), info.Size(), oneLine(installScript))
+	_, err = runScript(ctx, c.Runner, h, script, io.TeeReader(f, progress))
 	return p.remotePath(), err
+}
+
+// installScript writes its standard input to $program, if that has $size bytes. A broken connection looks like the end of
+// the input. The script removes its partial file, and those that a host's crash has left an hour ago or earlier.
+const installScript = `set -e
+mkdir -p "$(dirname "$program")"
+find "$(dirname "$program")" -name 'carillon-*.partial' -mmin +60 -exec rm -f {} + || true
+partial="$program.$$.partial"
+trap 'rm -f "$partial"' EXIT
+trap 'exit 1' HUP INT TERM PIPE
+cat >"$partial"
+[ $(wc -c <"$partial") -eq "$size" ] || { echo "the copy of the program is incomplete" >&2; exit 1; }
+chmod 755 "$partial"
+mv "$partial" "$program"
+"$program" --version`
+
+// copyProgress adds up the copies to all hosts. It is safe for concurrent use.
+type copyProgress struct {
+	report func(what string, done, total int)
+
+	mu          sync.Mutex // guards the fields below
+	done, total int64      // bytes
+}
+
+// Write counts bytes that were sent.
+func (p *copyProgress) Write(sent []byte) (int, error) {
+	p.add(int64(len(sent)), 0)
+	return len(sent), nil
+}
+
+// add reports the progress if it has changed by a megabyte.
+func (p *copyProgress) add(done, total int64) {
+	const megabyte = 1_000_000
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	before := p.done / megabyte
+	p.done += done
+	p.total += total
+
+	if p.done/megabyte > before || total > 0 {
+		p.report("copying the program, in MB", int(p.done/megabyte), int(p.total/megabyte))
+	}
 }

@@ -2,10 +2,16 @@ package ssh
 
 import (
 	"errors"
+	"fmt"
 	"os"
+	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"carillon/internal/testtool"
 )
 
 func TestEachHostGetsTheProgramForItsPlatform(t *testing.T) {
@@ -46,8 +52,55 @@ func TestAnInstalledProgramIsFoundDespiteALoginScript(t *testing.T) {
 	p := program{platform: "linux/amd64", sha256: strings.Repeat("a", 64)}
 	c := Config{Runner: greetingHost{p.sha256}, Note: func(text string) { t.Errorf("unexpected note: %s", text) }}
 
-	if path, err := c.installProgram(t.Context(), Host{}, programs{p}); err != nil || path != p.remotePath() {
+	if path, err := c.installProgram(t.Context(), Host{}, programs{p}, nil); err != nil || path != p.remotePath() {
 		t.Errorf("got %q, %v; want %q", path, err, p.remotePath())
+	}
+}
+
+// brokenLink is a Runner on this machine whose connection ends after a number of bytes.
+type brokenLink struct{ bytes int }
+
+func (l brokenLink) Command(_ Host, script string) []string {
+	return []string{"sh", "-c", fmt.Sprintf(`head -c %d | sh -c "$0"`, l.bytes), script}
+}
+
+func TestACopyIsWholeOrAbsent(t *testing.T) {
+	home := t.TempDir()
+	t.Setenv("HOME", home)
+	bin := filepath.Join(home, ".cache", "carillon", "bin")
+
+	const size = 3_000_000
+	p := program{file: filepath.Join(home, "program"), platform: runtime.GOOS + "/" + runtime.GOARCH, sha256: strings.Repeat("a", 64)}
+	script := "#!/bin/sh\nexit\n"
+	if err := os.WriteFile(p.file, []byte(script+strings.Repeat("#", size-len(script))), 0o644); err != nil {
+		t.Fatal(err)
+	}
+
+	var reports []string
+	install := func(link brokenLink) error {
+		reports = nil
+		progress := &copyProgress{report: func(_ string, done, total int) { reports = append(reports, fmt.Sprint(done, "/", total)) }}
+		_, err := Config{Runner: link, Note: func(string) {}}.installProgram(t.Context(), Host{Name: "a"}, programs{p}, progress)
+		return err
+	}
+
+	err := install(brokenLink{bytes: size / 2})
+	if left := testtool.NamesIn(t, bin); err == nil || !strings.Contains(err.Error(), "incomplete") || left != nil {
+		t.Errorf("half a copy gives the error %v, and leaves %q", err, left)
+	}
+
+	// A crash of the host has left a partial file.
+	stale := filepath.Join(bin, "carillon-old.7.partial")
+	if err := errors.Join(os.WriteFile(stale, nil, 0o644), os.Chtimes(stale, time.Time{}, time.Now().Add(-2*time.Hour))); err != nil {
+		t.Fatal(err)
+	}
+
+	err = install(brokenLink{bytes: size})
+	if left := testtool.NamesIn(t, bin); err != nil || !slices.Equal(left, []string{filepath.Base(p.remotePath())}) {
+		t.Errorf("a whole copy gives the error %v, and leaves %q", err, left)
+	}
+	if want := []string{"0/3", "1/3", "2/3", "3/3"}; !slices.Equal(reports, want) {
+		t.Errorf("the progress is %q; want %q", reports, want)
 	}
 }
 

@@ -26,8 +26,17 @@ type Runner interface {
 type SSH struct{ Program []string } // ssh and its options
 
 // Command implements Runner. In batch mode, ssh fails instead of asking for a password.
+//
+// The keepalive stops a NAT from dropping a connection that is idle between two checkpoints. It gives up only after half an
+// hour, because a process leaves the cluster when its connection ends.
 func (s SSH) Command(h Host, script string) []string {
-	options := []string{"-o", "BatchMode=yes", "-o", "ConnectTimeout=10", "-T"}
+	options := []string{
+		"-o", "BatchMode=yes",
+		"-o", "ConnectTimeout=10",
+		"-o", "ServerAliveInterval=30",
+		"-o", "ServerAliveCountMax=60",
+		"-T",
+	}
 	return slices.Concat(s.Program, options, []string{h.Name, "sh -c " + shellescape.Quote(script)})
 }
 

@@ -19,6 +19,11 @@ func TestHostFiles(t *testing.T) {
 			[]Host{{Name: "alice@a.example", Slots: 2}, {Name: "b", Slots: 3}},
 		},
 		{"10.0.0.1\n::1\n", "", []Host{{Name: "10.0.0.1"}, {Name: "::1"}}},
+		{
+			"root@fd00::2\n[fd00::3]\nroot@[fd00::4]:2\n", "",
+			[]Host{{Name: "root@fd00::2"}, {Name: "fd00::3"}, {Name: "root@fd00::4", Slots: 2}},
+		},
+		{"a:1:2", "is not a host name", nil},
 		{"", "1: no hosts", nil},
 		{"# nothing\n", "no hosts", nil},
 		{"a\na slots=2\n", "2: host a is already on line 1", nil},
@@ -116,4 +121,18 @@ func FuzzHosts(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestOnlyAHostOnLoopbackListensOnItsAddress(t *testing.T) {
+	c := &Cluster{cfg: Config{Port: 7400}}
+	for name, want := range map[string]string{
+		"gpu1":           ":7402",
+		"203.0.113.7":    ":7402",
+		"root@fd00::2":   ":7402",
+		"root@127.0.0.2": "127.0.0.2:7402",
+	} {
+		if got := c.listen(Host{Name: name}, nodePortOffset); got != want {
+			t.Errorf("%s listens on %q; want %q", name, got, want)
+		}
+	}
 }
