@@ -1,6 +1,7 @@
 package eval
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"fmt"
@@ -26,6 +27,18 @@ func ScoredLike(spec, other job.Spec) job.Spec {
 		spec.Input.MaxLength = cmp.Or(other.Input.MaxLength, math.MaxInt32) // 0 would select the model's own limit.
 	}
 	return spec
+}
+
+// otherScoring returns a warning if two results of one task were scored with different keys, and otherwise "".
+func otherScoring(a, b *Result) string {
+	keysOfA := job.Canonical(a.scoring)
+	keysOfB := job.Canonical(b.scoring)
+	if a.Task != b.Task || bytes.Equal(keysOfA, keysOfB) {
+		return ""
+	}
+
+	return fmt.Sprintf("%s is scored with %s, and %s with %s, so their losses cannot be compared; set these keys to score both alike",
+		a.Model, keysOfA, b.Model, keysOfB)
 }
 
 // Fingerprint identifies what a result was measured on. Two results' scores can be compared only if Records and Scoring are equal,

@@ -95,7 +95,7 @@ func EvaluateData(ctx context.Context, m *predict.Model, d *Data, options Option
 		Metric:     cmp.Or(d.metric, metricOf(m.Run)),
 		Threshold:  m.Threshold(),
 		Unlabeled:  d.unlabeled,
-		scoring:    d.settings.Scoring,
+		scoring:    d.settingsFor(m.Task).Scoring,
 		atStepZero: m.AtStepZero,
 	}
 	if m.Task == tasks.Seq2SeqLM {

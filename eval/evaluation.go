@@ -66,6 +66,10 @@ func (e Evaluation) Run(ctx context.Context, env run.Env) ([]Report, error) {
 			return nil, err
 		}
 		results[i].Metric = results[0].Metric // All reports use the same main metric.
+
+		if text := otherScoring(results[0], results[i]); text != "" {
+			env.Emit(run.Warning{Text: text})
+		}
 	}
 
 	reports := make([]Report, len(results))

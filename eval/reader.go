@@ -77,6 +77,12 @@ func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) 
 	// from the model's run, which may come from someone else.
 	read.untrusted = spec.Graders == nil
 
+	// Which keys apply depends on the task, and so on the records. EvaluateData reports records that do not suit the model.
+	if len(changes) > 0 && len(read.Examples) > 0 {
+		if task, mismatch := r.taskOf(read); mismatch == nil {
+			return read, file.ValidateFor(task)
+		}
+	}
 	return read, nil
 }
 

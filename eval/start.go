@@ -26,7 +26,7 @@ func Start(ctx context.Context, m *predict.Model, d *Data) (*predict.Model, erro
 	s := d.settingsFor(start.Task)
 	if s.BaseModel == "" && s.InitFrom == "" {
 		m.Env().Emit(run.Warning{Text: m.Name + " is not in a run's directory, so its base model is the reference; " +
-			"if it was trained with init_from or another beta, set these keys"})
+			"if it was trained with init_from, set that key"})
 	}
 
 	trained := start.Network

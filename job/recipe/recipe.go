@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // Recipe is what a user has written. Keys that were left out stay unset, also in its JSON. Its methods return changed
@@ -133,6 +134,20 @@ func (r Recipe) ApplyTo(spec job.Spec) job.Spec {
 
 // Validate returns the mistakes that can be found without reading the data or the model.
 func (r Recipe) Validate() error { return r.errorOf(resolve(r, Facts{}).problems()) }
+
+// ValidateFor is like Validate for a recipe that only changes how a model with the given task is evaluated. Such a recipe
+// needs no base_model.
+func (r Recipe) ValidateFor(task tasks.Task) error {
+	withTask, err := r.With("task_type=" + string(task))
+	if err != nil {
+		return err
+	}
+
+	problems := slices.DeleteFunc(resolve(withTask, Facts{}).problems(), func(problem *keyError) bool {
+		return problem.key == "base_model" || !r.Has(problem.key)
+	})
+	return r.errorOf(problems)
+}
 
 // lineOf returns the first line of a key or a section, or 0 if it does not come from the recipe's file.
 func (r Recipe) lineOf(name string) (first int) {

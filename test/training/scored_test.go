@@ -17,6 +17,7 @@ import (
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/predict"
+	"carillon/run"
 	"carillon/study/sweep"
 )
 
@@ -116,6 +117,13 @@ func TestAFileIsScoredByTheLossOfTheModelUnlessAKeyIsSet(t *testing.T) {
 	}
 	loss := func(r *eval.Result) float64 { return r.Scores().Values[metrics.Loss] }
 
+	for _, change := range []string{"loss_type=hinge", "truncation_side=top", "beta=0.5"} {
+		key, _, _ := strings.Cut(change, "=")
+		if _, err := eval.ReadFile(t.Context(), m, file, change); err == nil || !strings.HasPrefix(err.Error(), key+": ") {
+			t.Errorf("%s: got %v; want an error about the key", change, err)
+		}
+	}
+
 	own := evaluate()
 	softmax := evaluate("loss_type=softmax")
 	logistic := evaluate("loss_type=logistic")
@@ -125,6 +133,31 @@ func TestAFileIsScoredByTheLossOfTheModelUnlessAKeyIsSet(t *testing.T) {
 	if own.Fingerprint() != softmax.Fingerprint() || own.Fingerprint() == logistic.Fingerprint() {
 		t.Errorf("the fingerprint is %v, with softmax %v, and with logistic %v",
 			own.Fingerprint(), softmax.Fingerprint(), logistic.Fingerprint())
+	}
+}
+
+func TestModelsWithDifferentLossesAreNotComparedInSilence(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+	e := eval.Evaluation{Data: candidates.file(t, 100, 6, "")}
+	for _, loss := range []string{"logistic", "softmax"} {
+		result := trained(t, candidates.recipe(t, e.Data, "max_steps=1", "loss_type="+loss))
+		e.Models = append(e.Models, predict.NamedModel{Path: result.Dir})
+	}
+
+	for changes, want := range map[string]bool{"": true, "loss_type=softmax": false} {
+		warned := false
+		listening := env
+		listening.OnEvent = func(event run.Event) {
+			warning, _ := event.(run.Warning)
+			warned = warned || strings.Contains(warning.Text, "losses cannot be compared")
+		}
+
+		e.Changes = strings.Fields(changes)
+		must(e.Run(t.Context(), listening))
+		if warned != want {
+			t.Errorf("with the changes %q, there is a warning: %v; want %v", changes, warned, want)
+		}
 	}
 }
 
