@@ -97,6 +97,12 @@ func (r reader) settingsFor(file recipe.Recipe) model.Settings {
 	trained := job.Spec{Objective: r.settings.Objective}
 	trained.Formatting = r.Input.Formatting
 	trained.Loss = r.Input.Loss // A model has these keys even if its run is gone.
+
+	// DPO's beta is no default for SimPO's.
+	isOtherTask := file.Has("task_type") && r.settings.TaskType != "" && file.Spec().TaskType != r.settings.TaskType
+	if isOtherTask {
+		trained.Loss = job.Loss{MaskHistory: trained.MaskHistory, TrainOnInputs: trained.TrainOnInputs}
+	}
 	asked := file.ApplyTo(trained)
 
 	s := model.SettingsOf(file.Spec())

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"carillon/export/inspect"
 	"carillon/internal/hub"
@@ -27,6 +26,7 @@ type Source struct {
 	env     run.Env
 	path    string
 	changes []string
+	unused  []string       // the changes that the user was warned of
 	recipe  *recipe.Recipe // nil for a data file
 	run     *run.Run       // nil unless the source is a run
 }
@@ -39,13 +39,6 @@ var ErrNoData = errors.New("only a run or a recipe has a validation set")
 
 // openSource opens a run, a recipe or a data file. changes set recipe keys that say how the records are read.
 func openSource(env run.Env, path string, changes []string) (*Source, error) {
-	for _, change := range changes {
-		if key, _, _ := strings.Cut(change, "="); recipe.IsForTraining(key) {
-			env.Emit(run.Warning{Text: fmt.Sprintf("%s does not change the model that is evaluated, because %s is a key for training",
-				change, key)})
-		}
-	}
-
 	s := &Source{env: env, path: path, changes: changes}
 	if run.Is(path) {
 		var err error
@@ -136,6 +129,7 @@ func (s *Source) Read(ctx context.Context, m *predict.Model) (*Data, error) {
 		return nil, err
 	}
 
+	s.warnOfUnusedKeys(m, d)
 	for _, text := range lineage.Leaks(ctx, s.env, m.Dir, d.Examples) {
 		s.env.Emit(run.Warning{Text: text})
 	}

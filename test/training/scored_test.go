@@ -5,6 +5,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -133,6 +134,29 @@ func TestAFileIsScoredByTheLossOfTheModelUnlessAKeyIsSet(t *testing.T) {
 	if own.Fingerprint() != softmax.Fingerprint() || own.Fingerprint() == logistic.Fingerprint() {
 		t.Errorf("the fingerprint is %v, with softmax %v, and with logistic %v",
 			own.Fingerprint(), softmax.Fingerprint(), logistic.Fingerprint())
+	}
+}
+
+func TestAKeyWithoutEffectIsNotIgnoredInSilence(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+	file := candidates.file(t, 100, 6, "")
+	result := trained(t, candidates.recipe(t, file, "max_steps=1"))
+
+	var unused []string
+	listening := env
+	listening.OnEvent = func(event run.Event) {
+		warning, _ := event.(run.Warning)
+		if change, _, ok := strings.Cut(warning.Text, " does not change the evaluation"); ok {
+			unused = append(unused, change)
+		}
+	}
+
+	want := []string{"base_model=./nonexistent", "bf16=true", "excess_length_strategy=drop", "learning_rate=0.1"}
+	e := eval.Evaluation{Data: file, Models: []predict.NamedModel{{Path: result.Dir}}, Changes: append(want, "loss_type=softmax")}
+	must(e.Run(t.Context(), listening))
+	if !slices.Equal(unused, want) {
+		t.Errorf("there are warnings of %q; want %q", unused, want)
 	}
 }
 
