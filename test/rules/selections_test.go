@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"flag"
 	"go/ast"
 	"os"
 	"path"
@@ -19,6 +20,7 @@ var (
 	// selection matches the flags -run and -skip, and the variables of .ci/processors and test/e2e that they are given.
 	selection   = regexp.MustCompile(`(?:-run|-skip|\.run|\.skip|^operations|^models|\bonce)=['"]?([\w^|()$]+)`)
 	packagePath = regexp.MustCompile(` \.(/[\w/]+|\B)`)
+	tag         = regexp.MustCompile(`_(XLA|Race|EachCommit)`)
 	testName    = regexp.MustCompile(`^(Test|Example|Fuzz)`)
 )
 
@@ -59,4 +61,24 @@ func testsIn(packages []string) (names []string) {
 func alternatives(pattern string) []string {
 	all := strings.FieldsFunc(pattern, func(r rune) bool { return strings.ContainsRune("|()", r) })
 	return slices.DeleteFunc(all, func(p string) bool { return p == "^$" || strings.HasPrefix(p, "$") })
+}
+
+var update = flag.Bool("update", false, "rewrite the list of tagged tests")
+
+// A test that loses its tag would leave its stage of CI, and some would then run in none. So the tagged tests are listed.
+func TestTheTaggedTestsAreListed(t *testing.T) {
+	const list = "test/rules/testdata/tagged.txt"
+
+	tagged := slices.DeleteFunc(testsIn(nil), func(name string) bool { return !tag.MatchString(name) })
+	slices.Sort(tagged)
+	if *update {
+		must(0, os.WriteFile(list, []byte(strings.Join(tagged, "\n")+"\n"), 0o644))
+	}
+
+	listed := strings.Fields(string(must(os.ReadFile(list))))
+	for _, name := range slices.Concat(listed, tagged) {
+		if slices.Contains(listed, name) != slices.Contains(tagged, name) {
+			t.Errorf("%s was added, removed or renamed; if you mean to change what CI runs, run go test ./test/rules -update", name)
+		}
+	}
 }
