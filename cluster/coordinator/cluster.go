@@ -354,7 +354,7 @@ func (c *Coordinator) addNonvoter(payload []byte) ([]byte, error) {
 				continue
 			}
 
-			if c.hears(old) {
+			if c.mayRun(old) {
 				return fmt.Errorf("coordinator %s at %s has the same name or address, and has been heard lately; "+
 					"if it still runs, start this one with its own name and certificate", old.ID, old.Addr)
 			}

@@ -134,7 +134,7 @@ func TestANewcomerDoesNotReplaceARunningCoordinator(t *testing.T) {
 
 	for _, running := range before.Coordinators {
 		sameName := ledger.Peer{ID: string(job.NewNodeID(job.NodeID(running.ID).Name())), Addr: "127.0.0.1:1"}
-		testtool.Until(t, "a report of "+running.ID, func() bool { return leader.hears(ledger.Peer{ID: running.ID}) })
+		testtool.Until(t, "a report of "+running.ID, func() bool { return leader.hasHeard(ledger.Peer{ID: running.ID}) })
 
 		payload, _ := json.Marshal(sameName)
 		if _, err := leader.addNonvoter(payload); err == nil || !strings.Contains(err.Error(), "has the same name or address") {

@@ -128,7 +128,7 @@ func (c *Coordinator) cluster([]byte) ([]byte, error) {
 		Leader:       c.cfg.ID,
 		Coordinators: c.ledger.Servers(),
 		Nonvoters:    c.ledger.Nonvoters(),
-		Silent:       slices.DeleteFunc(c.ledger.Servers(), c.hears),
+		Silent:       slices.DeleteFunc(c.ledger.Servers(), c.mayRun),
 		Refused:      c.hub.Refused(),
 		Revoked:      s.Revoked,
 		Certificates: slices.Clone(s.Certificates),
@@ -188,11 +188,11 @@ func (c *Coordinator) removeServer(id string, record func() error) error {
 	return c.ledger.RemoveServer(id)
 }
 
-// checkMajority returns an error unless most of the voters work.
+// checkMajority returns an error unless most of the voters are known to work.
 func (c *Coordinator) checkMajority(voters []ledger.Peer) error {
 	working := 0
 	for _, p := range voters {
-		if c.hears(p) {
+		if c.hasHeard(p) {
 			working++
 		}
 	}
@@ -204,8 +204,12 @@ func (c *Coordinator) checkMajority(voters []ledger.Peer) error {
 	return nil
 }
 
-// hears reports whether a coordinator is this one, or has reported lately. After its start, this one gives the others time to do so.
-func (c *Coordinator) hears(p ledger.Peer) bool {
-	hasReported := slices.ContainsFunc(c.otherReports(time.Now()), func(r report) bool { return r.ID == p.ID })
-	return hasReported || p.ID == c.voterID() || time.Since(c.opened) < c.cfg.Patience
+// hasHeard reports whether a coordinator is this one, or has reported lately.
+func (c *Coordinator) hasHeard(p ledger.Peer) bool {
+	return p.ID == c.voterID() || slices.ContainsFunc(c.otherReports(time.Now()), func(r report) bool { return r.ID == p.ID })
+}
+
+// mayRun is like hasHeard, but after its start, this coordinator gives the others time to report.
+func (c *Coordinator) mayRun(p ledger.Peer) bool {
+	return c.hasHeard(p) || time.Since(c.opened) < c.cfg.Patience
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"carillon/cluster/api"
 	"carillon/cluster/client"
@@ -114,6 +115,14 @@ func TestRevokeRefusesAMistypedName(t *testing.T) {
 	}
 	if revoked := c.cluster().Revoked; len(revoked) != 2 {
 		t.Errorf("revoked: %v", revoked)
+	}
+}
+
+// A coordinator that has just started has heard from nobody. That is no evidence that the others work.
+func TestANewCoordinatorCountsOnNoOther(t *testing.T) {
+	c := &Coordinator{cfg: Config{ID: "c1", Patience: time.Hour}, opened: time.Now()}
+	if err := c.checkMajority([]ledger.Peer{{ID: "c1"}, {ID: "c3"}}); err == nil {
+		t.Error("a coordinator that has never reported counts toward the majority")
 	}
 }
 
