@@ -4,10 +4,15 @@ import (
 	"bytes"
 	"cmp"
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
 	"path/filepath"
+	"slices"
 	"strings"
+
+	"github.com/dustin/go-humanize/english"
 
 	"carillon/job"
 	"carillon/job/tasks"
@@ -31,14 +36,28 @@ func ScoredLike(spec, other job.Spec) job.Spec {
 
 // otherScoring returns a warning if two results of one task were scored with different keys, and otherwise "".
 func otherScoring(a, b *Result) string {
-	keysOfA := job.Canonical(a.scoring)
-	keysOfB := job.Canonical(b.scoring)
-	if a.Task != b.Task || bytes.Equal(keysOfA, keysOfB) {
+	keysOfA := keysOf(a.scoring)
+	keysOfB := keysOf(b.scoring)
+
+	var differences []string
+	for _, key := range slices.Concat(slices.Collect(maps.Keys(keysOfA)), slices.Collect(maps.Keys(keysOfB))) {
+		if !bytes.Equal(keysOfA[key], keysOfB[key]) {
+			differences = append(differences, key)
+		}
+	}
+	if a.Task != b.Task || len(differences) == 0 {
 		return ""
 	}
 
-	return fmt.Sprintf("%s is scored with %s, and %s with %s, so their losses cannot be compared; set these keys to score both alike",
-		a.Model, keysOfA, b.Model, keysOfB)
+	slices.Sort(differences)
+	return fmt.Sprintf("%s and %s differ in %s, so their losses cannot be compared; set the same for both",
+		a.Model, b.Model, english.WordSeries(slices.Compact(differences), "and"))
+}
+
+// keysOf returns the keys that are set, with their values.
+func keysOf(s job.Scoring) (keys map[string]json.RawMessage) {
+	_ = json.Unmarshal(job.Canonical(s), &keys) // A struct is encoded as an object.
+	return keys
 }
 
 // Fingerprint identifies what a result was measured on. Two results' scores can be compared only if Records and Scoring are equal,

@@ -53,7 +53,7 @@ func (f InputFormat) With(formatting Formatting, loss Loss) InputFormat {
 }
 
 // Or returns f, with its unset template, prompt and length settings filled in from the argument, which is the format
-// that a model was trained with.
+// that a model was trained with. An empty SourcePrefix stays empty: a recipe without one is evaluated without one.
 func (f InputFormat) Or(learned InputFormat) InputFormat {
 	f.ChatTemplate = cmp.Or(f.ChatTemplate, learned.ChatTemplate)
 	f.ChatTemplateKwargs = cmp.Or(f.ChatTemplateKwargs, learned.ChatTemplateKwargs)

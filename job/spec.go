@@ -142,7 +142,8 @@ type Tokenization struct {
 }
 
 // Loss holds the keys that define the validation loss, and so also the training loss. They are saved with the result
-// (InputFormat), which is later evaluated by the same loss.
+// (InputFormat), which is later evaluated by the same loss. An embedding model's temperature and matryoshka_dims are not among
+// them, because an evaluation searches all documents at one temperature, and does not use the loss of a batch.
 type Loss struct {
 	// MaskHistory computes the loss only on the last answer of a conversation, not on every answer.
 	MaskHistory bool `json:"mask_history,omitempty"`
@@ -162,8 +163,8 @@ type Loss struct {
 	SimPOGamma *float64 `json:"simpo_gamma,omitempty"`
 }
 
-// Scoring holds the keys that define how a model's outputs are scored. Two losses are comparable only if these keys are
-// equal, so the trials of a study share them.
+// Scoring holds the keys that define how a model's outputs are scored. The losses and rewards of two results are comparable
+// only if these keys are equal, so the trials of a study share them.
 type Scoring struct {
 	Loss
 

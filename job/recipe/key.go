@@ -62,6 +62,8 @@ type key struct {
 	outsideIdentity bool
 	// trainingOnly means that the key affects only training, and neither the data nor the evaluation.
 	trainingOnly bool
+	// role is set for a key that changes only some evaluations.
+	role Role
 	// remote checks a value that a client of `carillon serve` has sent. It returns the reason for rejecting the value,
 	// or "" to allow it. If it is nil, clients cannot set the key.
 	remote func(s job.Spec) string
@@ -160,6 +162,24 @@ func IsForTraining(name string) bool {
 		return methodOf(name) != ""
 	}
 	return k.trainingOnly || k.method != ""
+}
+
+// Role says what a key does, if that decides whether it changes an evaluation. Other keys have the zero Role.
+type Role int
+
+// These are the roles.
+const (
+	ShapesModel    Role = iota + 1 // The key says how a model is built.
+	NamesBase                      // The key says which weights a model starts from.
+	SelectsRecords                 // The key selects the validation set.
+)
+
+// RoleOf returns the role of a key.
+func RoleOf(name string) Role {
+	if k := keysByName[name]; k != nil {
+		return k.role
+	}
+	return 0
 }
 
 // allTasksBut returns the tasks that are not listed.

@@ -27,6 +27,7 @@ func dataKeys() []key {
 		},
 		{
 			name: "test_datasets",
+			role: SelectsRecords,
 			complete: func(r *resolver) any {
 				return r.completeDatasets(keysByName["test_datasets"], r.facts.Data.TestDatasets)
 			},
@@ -38,6 +39,7 @@ func dataKeys() []key {
 		},
 		{
 			name: "val_set_size",
+			role: SelectsRecords,
 			doc:  "[chosen](../guides/settings.md#defaults) from the dataset's size, or 0 with `test_datasets` or `num_folds`",
 			choose: func(r *resolver) (any, string) {
 				size := ValidationSize(r.facts.Split.Examples)
@@ -55,9 +57,10 @@ func dataKeys() []key {
 			remote: anyValue,
 		},
 		{name: "split_by", doc: "none, a random split stratified by class", remote: anyValue},
-		{name: "split_seed", doc: "`seed`", remote: anyValue},
+		{name: "split_seed", role: SelectsRecords, doc: "`seed`", remote: anyValue},
 		{
 			name:   "num_folds",
+			role:   SelectsRecords,
 			doc:    "0, none",
 			bounds: between(0, MaxFolds),
 			check: func(r *resolver) string {
@@ -69,6 +72,7 @@ func dataKeys() []key {
 		},
 		{
 			name:   "fold",
+			role:   SelectsRecords,
 			doc:    "0, none",
 			bounds: between(0, MaxFolds),
 			check: func(r *resolver) string {
@@ -80,7 +84,7 @@ func dataKeys() []key {
 			},
 			remote: anyValue,
 		},
-		{name: "train_share", doc: "0, all", bounds: between(0, 1), remote: anyValue},
+		{name: "train_share", role: SelectsRecords, doc: "0, all", bounds: between(0, 1), remote: anyValue},
 		{
 			name: "baseline",
 			check: func(r *resolver) string {
@@ -100,7 +104,7 @@ func dataKeys() []key {
 			remote:  anyValue,
 		},
 		{name: "dataset_exact_deduplication", doc: "false, they are only counted", remote: anyValue},
-		{name: "remove_overlap", doc: "false, they are only counted", remote: anyValue},
+		{name: "remove_overlap", role: SelectsRecords, doc: "false, they are only counted", remote: anyValue},
 		{
 			name:     "swap",
 			complete: func(r *resolver) any { return cmp.Or(r.facts.Files.Swap, r.spec.Swap) },

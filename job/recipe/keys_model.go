@@ -6,6 +6,7 @@ func modelKeys() []key {
 	return []key{
 		{
 			name:     "base_model",
+			role:     NamesBase,
 			doc:      "required",
 			complete: func(r *resolver) any { return cmp.Or(r.facts.Base.Dir, r.spec.BaseModel) },
 			check: func(r *resolver) string {
@@ -15,6 +16,7 @@ func modelKeys() []key {
 		},
 		{
 			name: "reinit_weights",
+			role: NamesBase,
 			check: func(r *resolver) string {
 				s := r.spec
 				if s.ReinitWeights && s.TaskType.ComparesAnswers() {
@@ -25,9 +27,10 @@ func modelKeys() []key {
 			},
 			remote: anyValue,
 		},
-		{name: "bf16", doc: "[true where the device supports it](backends.md#on-a-gpu-or-tpu)", remote: anyValue},
+		{name: "bf16", role: ShapesModel, doc: "[true where the device supports it](backends.md#on-a-gpu-or-tpu)", remote: anyValue},
 		{
 			name: "flash_attention",
+			role: ShapesModel,
 			check: func(r *resolver) string {
 				forbidsBF16 := r.spec.BF16 != nil && !*r.spec.BF16
 				return when(r.spec.FlashAttention && forbidsBF16,
@@ -37,11 +40,13 @@ func modelKeys() []key {
 		},
 		{
 			name:   "load_in_4bit",
+			role:   NamesBase,
 			check:  func(r *resolver) string { return when(r.spec.LoadIn4Bit && r.spec.Method == "full", onlyFrozenWeights) },
 			remote: anyValue,
 		},
 		{
 			name: "load_in_8bit",
+			role: NamesBase,
 			check: func(r *resolver) string {
 				if r.spec.LoadIn4Bit && r.spec.LoadIn8Bit {
 					return "true, and so is load_in_4bit; expected one of them"

@@ -324,6 +324,7 @@ func groupKeys() []key {
 	return []key{
 		{
 			name:     "pooling",
+			role:     ShapesModel,
 			doc:      "that of `init_from` or `base_model`; without one, mean for embeddings and method feature, and otherwise none",
 			reason:   "the base model has no pooling of its own",
 			choose:   choosePooling,
@@ -336,6 +337,7 @@ func groupKeys() []key {
 		},
 		{
 			name:   "matryoshka_dims",
+			role:   ShapesModel,
 			bounds: between(1, unbounded),
 			check: func(r *resolver) string {
 				return when(len(r.spec.MatryoshkaDims) > 16, "%v; expected up to 16 lengths", r.spec.MatryoshkaDims)

@@ -87,6 +87,7 @@ func tokenizationKeys() []key {
 		},
 		{
 			name: "excess_length_strategy",
+			role: SelectsRecords,
 			doc: "drop for causal_lm and seq2seq_lm, otherwise truncate, as also with `truncation_side`; masked_lm splits them into " +
 				"several examples, and token_cls always does",
 			reason: "usual for the task",

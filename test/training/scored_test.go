@@ -81,7 +81,6 @@ func TestTrialsAreScoredAlikeOrNotRanked(t *testing.T) {
 
 // The trials hardly train, so they are equal models, and must get the same loss.
 func TestTrialsAreScoredByTheRecipesLoss(t *testing.T) {
-	testtool.Long(t)
 	t.Parallel()
 
 	for _, tt := range []struct {
