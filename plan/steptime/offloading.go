@@ -30,6 +30,7 @@ func (r rates) offloading(j Job, lanes []lane) (o offloading) {
 	}
 
 	begun := 0
+	evicted := 0.0 // bytes of the gradients of finished lanes that have left the device
 	for open := range slices.Chunk(lanes, atOnce) {
 		begun += len(open)
 		held := j.Memory.StepPeak(j.Settings, begun)
@@ -48,6 +49,12 @@ func (r rates) offloading(j Job, lanes []lane) (o offloading) {
 		weights := float64(held.Weights)
 		room := float64(offload.Budget(j.DeviceMemory)) - workspace - weights
 
+		// The gradients of finished lanes are evicted first, and each only once.
+		finished := float64(int64(begun-len(open)) * j.Memory.LaneBucket)
+		evictedBefore := evicted
+		evicted = max(evicted, min(finished, saved-room))
+		saved -= evicted
+
 		// These are the fractions of the activations and of the weights that do not fit.
 		ofSaved := min(1, max(0, saved-room)/max(1, saved))
 		ofWeights := min(1, max(0, -room)/weights)
@@ -56,7 +63,7 @@ func (r rates) offloading(j Job, lanes []lane) (o offloading) {
 		// and their upload for the forward pass is a part of every step.
 		frozenBytes := ofWeights * frozen * float64(len(open))
 		trainedBytes := ofWeights * float64(j.Memory.Trained)
-		savedBytes := ofSaved * saved
+		savedBytes := ofSaved*saved + evicted - evictedBefore
 
 		// A layer's uploads overlap only with the program before it. Evicting activations overlaps with nothing.
 		o.forward.add(r, frozenBytes, ofWeights*forward)

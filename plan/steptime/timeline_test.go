@@ -85,6 +85,7 @@ func (s setting) rates() rates {
 }
 
 func TestTheEstimateDescribesARealStep_XLA(t *testing.T) {
+	testtool.Long(t)
 	for _, tt := range []struct {
 		name, limit string
 		setting
@@ -160,6 +161,7 @@ func TestEachLaneTakesThePredictedMemory_XLA(t *testing.T) {
 
 // A block's upload takes as long as its forward pass for all lanes, as for 8 billion parameters on H100s.
 func TestCopiesRunBesidePrograms_XLA(t *testing.T) {
+	testtool.Long(t)
 	defer model.UseSmallBuckets()()
 
 	s := setting{machines: 1, lanes: 8, copy: 8}
@@ -191,6 +193,7 @@ func TestCopiesRunBesidePrograms_XLA(t *testing.T) {
 
 // The forward pass either runs close behind a slow update, or begins after a fast one. The vocabulary is large enough for bfloat16.
 func TestTheOverlapChangesNoBit_XLA(t *testing.T) {
+	testtool.Long(t)
 	defer model.UseSmallBuckets()()
 
 	spec := specOf(t, setting{lanes: 2}, `"vocab_size": 4096, "num_hidden_layers": 2`)
@@ -285,7 +288,6 @@ type result struct {
 
 // run trains a job.
 func run(t *testing.T, spec job.Spec, s setting) (r result) {
-	testtool.Long(t)
 	host := backendtest.XLA(t)
 	data := randomTokens(t, s.unequal)
 
