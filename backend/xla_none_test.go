@@ -10,7 +10,7 @@ import (
 )
 
 // A build without XLA cannot use a device, and says so if the machine has one.
-func TestWithoutXLAThereIsNoDevice_XLA(t *testing.T) {
+func TestWithoutXLAThereIsNoDevice(t *testing.T) {
 	o := withGPU(t, "")
 	c, err := backend.Choose(t.Context(), o)
 	if err != nil || c.Kind != backend.Go || !c.Fallback || !strings.Contains(c.Why, "; cuda is not used: ") {

@@ -20,7 +20,7 @@ var (
 	// selection matches the flags -run and -skip, and the variables of .ci/processors and test/e2e that they are given.
 	selection   = regexp.MustCompile(`(?:-run|-skip|\.run|\.skip|^operations|^models|\bonce)=['"]?([\w^|()$]+)`)
 	packagePath = regexp.MustCompile(` \.(/[\w/]+|\B)`)
-	tag         = regexp.MustCompile(`_(XLA|Race|EachCommit)`)
+	tag         = regexp.MustCompile(`_(Race|EachCommit)`)
 	testName    = regexp.MustCompile(`^(Test|Example|Fuzz)`)
 )
 
@@ -65,7 +65,8 @@ func alternatives(pattern string) []string {
 
 var update = flag.Bool("update", false, "rewrite the list of tagged tests")
 
-// A test that loses its tag would leave its stage of CI, and some would then run in none. So the tagged tests are listed.
+// A test that loses its tag would leave its stage of CI, and some would then run in none. So the tagged tests are listed. Package
+// backendtest checks the tag _XLA.
 func TestTheTaggedTestsAreListed(t *testing.T) {
 	const list = "test/rules/testdata/tagged.txt"
 
@@ -79,6 +80,18 @@ func TestTheTaggedTestsAreListed(t *testing.T) {
 	for _, name := range slices.Concat(listed, tagged) {
 		if slices.Contains(listed, name) != slices.Contains(tagged, name) {
 			t.Errorf("%s was added, removed or renamed; if you mean to change what CI runs, run go test ./test/rules -update", name)
+		}
+	}
+}
+
+// CI compiles such a file only in the stages that select by tags, apart from package backend.
+func TestEachTestThatNeedsCgoHasATag(t *testing.T) {
+	for _, f := range goFiles() {
+		needsCgo := strings.HasPrefix(f.text, "//go:build cgo") && !strings.HasPrefix(f.path, "backend/")
+		for _, match := range regexp.MustCompile(`(?m)^func (Test\w+)\(t `).FindAllStringSubmatch(f.text, -1) {
+			if needsCgo && !strings.Contains(match[1], "_XLA") {
+				t.Errorf("%s: %s never runs in CI; add the tag _XLA", f.path, match[1])
+			}
 		}
 	}
 }
