@@ -119,7 +119,7 @@ func Open(cfg Config) (*Ledger, error) {
 	}
 
 	l.running.Go(l.followLeadership)
-	l.running.Go(func() { l.campaignEarly(cfg.ID) })
+	l.running.Go(func() { l.watchCandidate(cfg.ID) })
 	return l, nil
 }
 
@@ -232,6 +232,15 @@ func (l *Ledger) open(cfg Config, addr string) (err error) {
 	if l.raft, err = raft.NewRaft(rc, l.fsm, l.disk, l.disk, snapshots, l.transport); err != nil {
 		return err
 	}
+
+	// Lowering the heartbeat timeout makes raft check at once whether it has a leader. If not, it begins an ordinary election,
+	// with a pre-vote. So a new cluster need not wait for the first timeout.
+	reloaded := l.raft.ReloadableConfig()
+	reloaded.HeartbeatTimeout = timeouts.Election
+	if err := l.raft.ReloadConfig(reloaded); err != nil {
+		return err
+	}
+
 	return durable.WriteFile(filepath.Join(cfg.Dir, voterFile), []byte(cfg.ID), 0o644)
 }
 
@@ -257,8 +266,8 @@ func (c Config) logDir() string { return filepath.Join(c.Dir, "log") }
 func (c Config) raft(out io.Writer, notify chan<- bool) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(c.ID)
-	rc.HeartbeatTimeout = timeouts.Election
-	rc.ElectionTimeout = timeouts.Election
+	rc.HeartbeatTimeout = timeouts.Election + time.Millisecond // Ledger.open lowers it.
+	rc.ElectionTimeout = rc.HeartbeatTimeout
 	rc.LeaderLeaseTimeout = timeouts.Election // A leader without a majority steps down after this time.
 	rc.CommitTimeout = commitTimeout
 	rc.SnapshotThreshold = snapshotThreshold

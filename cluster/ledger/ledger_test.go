@@ -10,13 +10,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 	"go.uber.org/goleak"
 
 	"carillon/internal/testtool"
-	"carillon/internal/timeouts"
 )
 
 func TestMain(m *testing.M) {
@@ -257,6 +255,7 @@ func TestACandidateKnowsNoLeader(t *testing.T) {
 	oldLeader := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(ps[1].ID), Addr: []byte(ps[1].Addr)}
 
 	// The heartbeats overlap the start of the election. They end when the voter rejects the old term.
+	const bootstrapTerm = 1
 	var heartbeats sync.WaitGroup
 	heartbeats.Go(func() {
 		heartbeat := &raft.AppendEntriesRequest{RPCHeader: oldLeader, Term: bootstrapTerm}
@@ -278,8 +277,8 @@ func TestACandidateKnowsNoLeader(t *testing.T) {
 	}
 }
 
-// A voter campaigns early, and another wins the same term, sends a heartbeat, and falls silent. If the loser named that leader
-// forever, it would refuse ordinary votes, and would not notice that it was removed.
+// A voter is handed the leadership, but another wins the same term, sends a heartbeat, and falls silent. If the loser named
+// that leader forever, it would refuse ordinary votes, and would not notice that it was removed.
 func TestACandidateForgetsASilentLeader(t *testing.T) {
 	t.Parallel()
 	ps := peers(t, 3)
@@ -293,35 +292,16 @@ func TestACandidateForgetsASilentLeader(t *testing.T) {
 		return l.transport.AppendEntries(raft.ServerID(ps[0].ID), raft.ServerAddress(ps[0].Addr), heartbeat, &reply) == nil && reply.Success
 	}
 
-	// Only a follower campaigns, and a heartbeat makes it one. On a slow machine, the election may time out, so this is repeated.
+	// A heartbeat first makes the voter a follower. On a slow machine, the election may time out, so this is repeated.
 	testtool.Until(t, "a candidate that has a leader", func() bool {
 		acceptsHeartbeat(l.raft.CurrentTerm())
 		term := l.raft.CurrentTerm()
-		l.campaign(ps[0].ID)
+		handover := &raft.TimeoutNowRequest{RPCHeader: winner}
+		_ = l.transport.TimeoutNow(raft.ServerID(ps[0].ID), raft.ServerAddress(ps[0].Addr), handover, &raft.TimeoutNowResponse{})
 		return acceptsHeartbeat(term+1) && l.raft.State() == raft.Candidate
 	})
 
 	testtool.Until(t, "that the candidate forgets its leader", func() bool { return l.Leader() == "" })
-}
-
-// A follower's election timeout cannot pass earlier than timeouts.Election after the leader's last message.
-func TestADeadLeaderIsReplacedBeforeTheTimeout(t *testing.T) {
-	t.Parallel()
-	ls := voters(t, peers(t, 3), t.TempDir())
-	old := leader(t, ls)
-	term := ls[old].Term()
-	propose(t, ls[old], initialEntries()[0])
-
-	died := time.Now()
-	if err := ls[old].raft.Shutdown().Error(); err != nil {
-		t.Fatal(err)
-	}
-
-	testtool.Until(t, "an election", func() bool { return ls[(old+1)%3].raft.CurrentTerm() > term })
-	if took := time.Since(died); took >= timeouts.Election {
-		t.Errorf("the election began after %v", took)
-	}
-	leader(t, ls)
 }
 
 func TestAVoteReachesAVoterThatHasRestarted(t *testing.T) {

@@ -2,10 +2,12 @@ package ledger
 
 import (
 	"context"
+	"time"
 
 	"github.com/hashicorp/raft"
 
 	"carillon/internal/timeouts"
+	"carillon/internal/wait"
 )
 
 const (
@@ -58,4 +60,25 @@ func (l *Ledger) transfer(successor string) error {
 		f = l.raft.LeadershipTransfer()
 	}
 	return l.await(ctx, "transfer of the leadership", f)
+}
+
+// watchCandidate does for a candidate what the election timeout does for a follower, until the ledger is closed. self is this
+// voter's ID.
+//
+// In raft 1.7.3, the target of a leadership transfer that loses its term follows the winner, but remains a candidate until the first
+// heartbeat after its election timeout. If the winner falls silent before then, the candidate keeps it as its leader forever, and
+// refuses ordinary votes and pre-votes. So it sends itself a heartbeat that names no leader, which raft ignores once the term has risen.
+func (l *Ledger) watchCandidate(self string) {
+	listener := raft.ServerAddress(l.stream.Listener.Addr().String())
+
+	for wait.Sleep(l.stream.ctx, timeouts.Election/10, nil) {
+		term := l.raft.CurrentTerm()
+		isLeaderSilent := l.Leader() != "" && time.Since(l.raft.LastContact()) > timeouts.Election
+		if !isLeaderSilent || l.raft.State() != raft.Candidate {
+			continue
+		}
+
+		heartbeat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: term}
+		_ = l.transport.AppendEntries(raft.ServerID(self), listener, heartbeat, &raft.AppendEntriesResponse{}) // The loop tries again.
+	}
 }

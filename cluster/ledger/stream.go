@@ -124,15 +124,6 @@ func (s *stream) shutDown() {
 	s.silence(0)
 }
 
-// probe opens a TCP connection, and closes it again.
-func (s *stream) probe(addr string) error {
-	c, err := (&net.Dialer{Timeout: timeouts.Election}).DialContext(s.ctx, "tcp", addr)
-	if err != nil {
-		return err
-	}
-	return c.Close()
-}
-
 // closeRevoked closes the connections of revoked coordinators.
 func (s *stream) closeRevoked() {
 	s.mu.Lock()
