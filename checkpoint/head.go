@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"strings"
 
 	"carillon/job"
 	"carillon/objstore"
@@ -29,7 +30,7 @@ var ErrDamagedHead error = damagedError("HEAD is damaged")
 // the writer's fencing token, and (Generation, Step) identifies the checkpoint. Neither pair may decrease.
 type Head struct {
 	Version     int    `json:"version"`
-	Ledger      string `json:"ledger,omitempty"`         // random id of the ledger that has claimed the job
+	Ledger      string `json:"ledger,omitempty"`         // id of the ledger that has claimed the job
 	Incarnation uint64 `json:"incarnation"`              // increases when a different ledger claims the job, and with each rollback
 	Term        uint64 `json:"term"`                     // Raft term of the leader that wrote HEAD
 	Generation  uint64 `json:"generation"`               // number of rollbacks so far
@@ -155,12 +156,22 @@ func moveHead(ctx context.Context, store objstore.Store, id job.ID, update func(
 	}
 }
 
+// LedgerID returns the ID of a ledger in a series, in which each replaces those with lower numbers. series is random, and has no dot.
+func LedgerID(series string, number int) string { return fmt.Sprintf("%s.%010d", series, number) }
+
+// supersedes reports whether the ledger a comes after b in the same series.
+func supersedes(a, b string) bool {
+	seriesA, numberA, _ := strings.Cut(a, ".")
+	seriesB, numberB, _ := strings.Cut(b, ".")
+	return seriesA == seriesB && numberA > numberB
+}
+
 // Claim takes over a job's HEAD for the ledger claimant.Ledger, so that leaders of other ledgers get ErrDeposed from
 // now on. It sets HEAD's incarnation to one more than the maximum of the old incarnation and claimant.Incarnation.
 // HEAD still points to the same checkpoint, in a generation of at least claimant.Generation.
 //
 // If the ledger already owns HEAD, Claim changes nothing. It then returns ErrDeposed if HEAD was written in a later
-// term than claimant.Term.
+// term than claimant.Term. It also returns ErrDeposed if HEAD belongs to a later ledger of the same series (see LedgerID).
 func Claim(ctx context.Context, store objstore.Store, id job.ID, claimant Head) (Head, error) {
 	return moveHead(ctx, store, id, func(current Head) (Head, error) {
 		if claimant.Ledger != "" && current.Ledger == claimant.Ledger {
@@ -168,6 +179,10 @@ func Claim(ctx context.Context, store objstore.Store, id job.ID, claimant Head) 
 				return current, fmt.Errorf("claim HEAD at %v in term %d: %w", current, claimant.Term, ErrDeposed)
 			}
 			return current, nil
+		}
+
+		if supersedes(current.Ledger, claimant.Ledger) {
+			return current, fmt.Errorf("claim HEAD for ledger %s, which %s has replaced: %w", claimant.Ledger, current.Ledger, ErrDeposed)
 		}
 
 		current.Incarnation = max(current.Incarnation, claimant.Incarnation) + 1
