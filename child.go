@@ -7,6 +7,7 @@ import (
 
 	"carillon/backend"
 	"carillon/cluster/coordinator"
+	"carillon/cluster/daemon"
 	"carillon/cluster/node"
 	"carillon/internal/subprocess"
 	"carillon/launch/isolate"
@@ -17,6 +18,7 @@ var children = map[string]func(ctx context.Context, args []string, stdin io.Read
 	node.Verb:    node.Command,        // a training node
 	"voter":      coordinator.Command, // a coordinator of a local run
 	isolate.Verb: runWorker,           // the server's process for untrusted data
+	daemon.Verb:  runDaemon,           // what Hosts leaves on each host
 	"probe":      probeBackend,        // a test of a compute backend
 }
 
@@ -26,6 +28,10 @@ func runWorker(ctx context.Context, _ []string, stdin io.Reader, stderr io.Write
 		return err
 	}
 	return isolate.Command(ctx, export, stdin, stderr)
+}
+
+func runDaemon(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error {
+	return daemon.Command(ctx, args, stdin, os.Stdout, stderr)
 }
 
 func probeBackend(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error {
@@ -40,8 +46,8 @@ func probeBackend(ctx context.Context, args []string, stdin io.Reader, stderr io
 //		// Your own code follows.
 //	}
 //
-// In a child process, whose first argument is trainer, voter, worker or probe, RunChild does the child's work and
-// exits. In any other process it returns at once.
+// In a child process, whose first argument is trainer, voter, worker, probe or launch-daemon, RunChild does the child's
+// work and exits. In any other process it returns at once.
 func RunChild() {
 	subprocess.AllowSelf()
 	if len(os.Args) < 2 || children[os.Args[1]] == nil {

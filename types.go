@@ -125,6 +125,12 @@ var (
 	ErrStopped = launch.ErrStopped
 	// ErrStillRunning means that the caller has stopped waiting, but the job continues in the cluster.
 	ErrStillRunning = launch.ErrStillRunning
+	// ErrDetached is the ErrStillRunning of [Hosts]. [Resume] attaches to the job again.
+	ErrDetached = launch.ErrDetached
+	// ErrDetach is a cause with which to end a context, so that [Hosts] leaves the job running instead of stopping it.
+	ErrDetach = launch.ErrDetach
+	// ErrAlreadyLaunched means that [Hosts] still runs a job with this name, and the plan does not resume it.
+	ErrAlreadyLaunched = launch.ErrAlreadyLaunched
 	// ErrHasCheckpoint means that the job already has a checkpoint with the same settings, but the plan does not resume it.
 	ErrHasCheckpoint = launch.ErrHasCheckpoint
 	// ErrDirInUse means that the output directory contains another run.
@@ -171,3 +177,6 @@ var (
 	// ErrNoText means that a model does not generate text.
 	ErrNoText = predict.ErrNoText
 )
+
+// DefaultMaxWait is the default of [Hosts].MaxWait.
+const DefaultMaxWait = launch.DefaultMaxWait

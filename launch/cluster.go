@@ -40,14 +40,7 @@ type Cluster struct {
 	UniqueName bool
 	// Scheduling sets the job's priority, hold and time limit. Train fills in Scheduling.Memory.
 	Scheduling job.Scheduling
-
-	// checkAlive returns an error once the coordinators have lost their quorum. It is nil, except in the temporary
-	// cluster that the Hosts runner starts for one job.
-	checkAlive func() error
 }
-
-// isTemporary reports whether the cluster was started by the Hosts runner, for this one job.
-func (c Cluster) isTemporary() bool { return c.checkAlive != nil }
 
 // ErrStillRunning is in the chain of Train's error if the job continues in the cluster.
 var ErrStillRunning = errors.New("the job is still running")
@@ -77,40 +70,14 @@ func (c Cluster) train(ctx context.Context, t *training) error {
 	if c.NoWait {
 		return nil
 	}
-	t.startReporting(ctx)
 
-	mon := &monitor{training: t, client: c.Client, interval: remoteInterval, keepRunning: c.KeepRunning, supervise: c.supervise}
-	collected := collect(context.WithoutCancel(ctx), metricsInterval, mon.fetchAndReport)
-	defer collected.finish()
-
-	err := mon.follow(ctx)
+	mon := &monitor{training: t, client: c.Client, interval: remoteInterval, keepRunning: c.KeepRunning}
+	err := mon.followAndCollect(ctx, mon.saveMetrics)
 	t.inCluster = !mon.status.State.HasEnded()
 	if err != nil {
-		// The last metrics may explain the failure, so send them to the experiment trackers, such as MLflow.
-		if mon.status.State == job.Failed {
-			_, _ = mon.fetchAndReport(ctx, 0)
-		}
 		return err
-	}
-
-	if err := mon.saveMetrics(context.WithoutCancel(ctx), collected); err != nil {
-		return err
-	}
-
-	// If the job was submitted earlier and this process only attached to it, our own clock missed its start. Take the
-	// run time from the cluster, and leave the time to the first step unknown.
-	if t.attached {
-		t.startTime = time.Now().Add(-time.Duration(mon.status.RunTime * float64(time.Second)))
-		t.run.FirstStep = 0
 	}
 	return mon.export(ctx)
-}
-
-func (c Cluster) supervise(api.Status) error {
-	if !c.isTemporary() {
-		return nil
-	}
-	return c.checkAlive()
 }
 
 // submit uploads the job's inputs, and adds it to the queue.
@@ -136,29 +103,21 @@ func (c Cluster) submit(ctx context.Context, t *training) error {
 	}
 
 	t.env.Note(describeLanes(t.spec.Batching, t.spec.Placement))
-	c.warnIfSlow(ctx, t)
+	t.warnIfSlow(ctx, c.Client)
 	if err := t.beginWithStore(ctx); err != nil {
 		return err
 	}
 
-	info, err := t.putInputs(ctx)
+	info, err := t.upload(ctx)
 	if err != nil {
 		return err
 	}
-	if info.Model, err = t.putModel(ctx); err != nil {
-		return err
-	}
 
-	// Stating the job's memory requirement keeps it queued until a large enough machine is free. A temporary cluster
-	// never gets further machines, so the job could wait forever, and carries only what its nodes need to know.
-	info.Scheduling = c.Scheduling
+	// Stating the job's memory requirement keeps it queued until a large enough machine is free.
 	needs := memory.NewPlan(t.plan.Spec, t.plan.Base)
 	needs.Nodes = t.spec.MinNodes
-	if c.isTemporary() {
-		info.Scheduling.Memory = needs.ForNodes()
-	} else {
-		info.Scheduling.Memory = needs.LowerBound()
-	}
+	info.Scheduling = c.Scheduling
+	info.Scheduling.Memory = needs.LowerBound()
 
 	// Assume from here on that the cluster has the job. Even if submit fails, the job may have been accepted, with only
 	// the reply lost.
@@ -167,12 +126,12 @@ func (c Cluster) submit(ctx context.Context, t *training) error {
 }
 
 // warnIfSlow tells the user why a new job will be slow on the GPUs or TPUs that the cluster has now.
-func (c Cluster) warnIfSlow(ctx context.Context, t *training) {
+func (t *training) warnIfSlow(ctx context.Context, c *client.Client) {
 	if t.plan.Resume {
 		return // Its settings can no longer change.
 	}
 
-	machines, err := c.Client.Machines(ctx)
+	machines, err := c.Machines(ctx)
 	if err != nil {
 		t.env.Note("the job's speed is not estimated: " + err.Error())
 		return
@@ -204,10 +163,6 @@ func (c Cluster) prepare(ctx context.Context, t *training) (err error) {
 		t.env.Note("waiting up to a minute for the coordinators at " + c.Client.Target().Coordinators +
 			"; check that they are running, and their addresses and ports")
 	})
-	if c.isTemporary() {
-		// This process has started the coordinators itself, so do not ask the user to check them.
-		notice.Stop()
-	}
 
 	store, err := c.store(ctx, s)
 	notice.Stop()
@@ -222,13 +177,19 @@ func (c Cluster) prepare(ctx context.Context, t *training) (err error) {
 		}
 	}
 
-	// This is the largest number of nodes that the job can use. The leader decides how many it gets.
-	nodes := max(s.MinNodes, roster.MaxMembers(s.Lanes, s.MaxNodes))
+	t.run.Job = c.JobID(t.run.Job)
+	return t.useClusterStore(ctx, store)
+}
+
+// useClusterStore opens a cluster's store, and makes it the job's. It also sets the largest number of nodes that the job can use. The
+// leader decides how many it gets.
+func (t *training) useClusterStore(ctx context.Context, store string) (err error) {
+	nodes := max(t.spec.MinNodes, roster.MaxMembers(t.spec.Lanes, t.spec.MaxNodes))
 	if err := t.overrideSpec("store="+store, fmt.Sprint("nodes=", nodes)); err != nil {
 		return err
 	}
-	t.run.Job = c.JobID(t.run.Job)
 
+	t.storeAddr = store
 	t.store, err = open.Interactive(ctx, store)
 	return err
 }
@@ -279,7 +240,6 @@ func (c Cluster) Follow(ctx context.Context, env run.Env, r *run.Run) error {
 		interval:       remoteInterval,
 		keepRunning:    true,
 		waitsForLeader: true,
-		supervise:      c.supervise,
 	}
 
 	err = mon.follow(ctx)

@@ -12,32 +12,63 @@ import (
 
 	"carillon/backend"
 	"carillon/backend/xlaplugin"
-	"carillon/cluster/client"
+	"carillon/checkpoint"
+	"carillon/cluster/api"
+	"carillon/cluster/history"
+	"carillon/cluster/ledger"
 	"carillon/cluster/ssh"
 	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/objstore/open"
 	"carillon/objstore/s3"
+	"carillon/plan/memory"
 	"carillon/run"
 )
 
-// Hosts starts a cluster for one job, over ssh or in a Slurm allocation, and removes it afterwards. The recipe's store
-// must be a bucket, or a directory that all hosts share.
+// Hosts starts a temporary cluster for one job, over ssh or in a Slurm allocation. The recipe's store must be a bucket, or a
+// directory that all hosts share.
+//
+// Over ssh, the job does not depend on this process, and the cluster removes itself after the job. With a plan from Resume, Train
+// attaches to a job that this machine has started and that still runs, or fetches the result of one that has finished. While Train is
+// attached, it starts the hosts that are added or come back, and replaces coordinators that have lost their majority.
 type Hosts struct {
 	// Program is the carillon executable that is copied to the hosts. It is required.
 	Program string
 	// OtherPrograms are executables of the same version for other platforms. Each host gets the first one that was
 	// built for its platform. If there is none, it gets Program.
 	OtherPrograms []string
-	// List is a host file as for MPI, or names separated by commas. The default is the hosts of the Slurm allocation.
+	// List is a host file as for MPI, or names separated by commas. The default is the hosts of the Slurm allocation. A regular
+	// file is read again while the job runs.
 	List string
 	// SSH is the command that runs commands on a host. The default is ssh, or srun in a Slurm allocation.
 	SSH []string
 	// Devices selects the devices of each host. The default is all.
 	Devices string
+	// Spot names the cloud whose preemption notices the hosts watch for. By default, each host detects its cloud.
+	Spot string
 	// Port is the first port to use. The default is wire.HubPort.
 	Port int
+	// MaxWait is how long the job is kept while it cannot save, or runs no step. The default is DefaultMaxWait.
+	MaxWait time.Duration
+	// Detach makes Train return once the job is submitted. It cannot be set in a Slurm allocation.
+	Detach bool
 }
+
+// DefaultMaxWait is the default of Hosts.MaxWait.
+const DefaultMaxWait = 12 * time.Hour
+
+// ErrDetach, as the cause of a context's end, makes Hosts leave the job running instead of stopping it. To all others, it is
+// context.Canceled.
+var ErrDetach = fmt.Errorf("%w", context.Canceled)
+
+// ErrDetached is in the chain of Train's error if Hosts has left the job running. It also matches ErrStillRunning.
+var ErrDetached = fmt.Errorf("%w on its hosts", ErrStillRunning)
+
+// ErrAlreadyLaunched is in the chain of Train's error if the hosts still have a job of the same name, and the plan does not resume it.
+var ErrAlreadyLaunched = errors.New("was already launched")
+
+// ErrCannotDetach is in the chain of Train's error if Hosts.Detach is set in a Slurm allocation.
+var ErrCannotDetach = errors.New("launch cannot detach in a Slurm allocation, whose processes end with it; submit it with sbatch")
 
 // ErrNoStore is in the chain of the error if Hosts has no store.
 var ErrNoStore = errors.New("store is missing: s3://BUCKET/PREFIX, or a directory that all machines see")
@@ -62,71 +93,156 @@ func (h Hosts) train(ctx context.Context, t *training) error {
 	}
 
 	// The evaluation will need a backend on this machine, so check that before any host is started.
-	if err := backend.CheckXLA(ctx, t.env.BackendOptions(0)); err != nil {
-		return err
-	}
-
-	cluster, err := ssh.Start(ctx, cfg)
-	if err != nil {
-		return err
-	}
-	defer cluster.Stop()
-	defer func() { t.inCluster = false }()
-
-	user, err := cluster.Identity()
-	if err != nil {
-		return err
-	}
-	c, err := client.Dial(cluster.Coordinators(), user)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-
-	return trainWhileAlive(ctx, t, cluster, c, len(cfg.Hosts))
-}
-
-// joinTimeout is how long to wait for all hosts to connect. After that, the job is submitted anyway.
-const joinTimeout = 30 * time.Second
-
-// trainWhileAlive trains until the job has ended, or the coordinators have lost their majority.
-func trainWhileAlive(ctx context.Context, t *training, cluster *ssh.Cluster, c *client.Client, hosts int) error {
-	// clusterCtx ends only if the coordinators lose their quorum. It outlives ctx, because a job that the user has
-	// interrupted still needs the cluster to save its last step.
-	clusterCtx, markLost := context.WithCancelCause(context.WithoutCancel(ctx))
-	defer markLost(nil)
-
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-
-	go func() {
-		if err := cluster.Monitor(clusterCtx); err != nil {
-			markLost(err)
-			cancel(context.Cause(clusterCtx))
+	if !h.Detach {
+		if err := backend.CheckXLA(ctx, t.env.BackendOptions(0)); err != nil {
+			return err
 		}
-	}()
-
-	// Wait for all hosts. Otherwise the first host to connect would decide which kind of device the job runs on.
-	joining, stopWaiting := context.WithTimeout(ctx, joinTimeout)
-	defer stopWaiting()
-	c.AwaitMachines(joining, hosts)
-
-	runner := Cluster{Client: c, UniqueName: true, checkAlive: func() error { return context.Cause(clusterCtx) }}
-	err := runner.train(ctx, t)
-	if errors.Is(err, errNoLeader) {
-		// Monitor does not notice a host that loses power, because its SSH connection stays open.
-		return fmt.Errorf("%w: %w", ssh.ErrNoQuorum, err)
 	}
-	if errors.Is(err, client.ErrNoAnswer) {
-		err = fmt.Errorf("%w at %s: %w", ssh.ErrUnreachable, cluster.Coordinators(), err)
+
+	cluster, err := ssh.Open(cfg)
+	if err != nil {
+		return err
+	}
+
+	mon := &monitor{
+		training:       t,
+		client:         cluster,
+		interval:       remoteInterval,
+		waitsForLeader: true,
+		mayDetach:      !cfg.Runner.IsAttached(),
+		supervise:      func(api.Status) error { return cluster.Err() },
+		saveAdvice: fmt.Sprintf("the job cannot save, and is kept for %v; if credentials have expired, "+
+			"renew yours, close this terminal, and resume the job from another, which hands them to the hosts", cfg.MaxWait),
+	}
+	err = h.run(ctx, mon, cluster)
+
+	isOver := mon.status.State.HasEnded() || errors.Is(err, ssh.ErrStoppedEarly) || errors.Is(err, ssh.ErrNoQuorum)
+	t.inCluster = cluster.Halt() && !isOver
+	if t.inCluster {
+		cluster.Detach()
+		return describeDetachment(t, err)
+	}
+
+	// A host that has vanished takes long to give up, so the export does not wait for that.
+	t.background.Go(func() { cluster.Remove(context.WithoutCancel(ctx)) })
+
+	if errors.Is(err, ssh.ErrStoppedEarly) {
+		t.run.State = job.Stopped
+		t.run.Steps = max(t.resumedStep, mon.status.SavedStep)
+		return nil
 	}
 	if err != nil {
-		return cmp.Or(context.Cause(clusterCtx), err)
+		return err
 	}
-	return nil
+	return mon.export(ctx)
 }
 
-// config returns the configuration of the cluster. It also sets the job's store, and creates the log directory.
+// describeDetachment returns Train's error, given why this process leaves a job that may continue.
+func describeDetachment(t *training, why error) error {
+	_, isMistake := errors.AsType[*job.InputError](why)
+
+	switch {
+	case why == nil || isMistake:
+		return why
+	case errors.Is(why, ErrStillRunning) || errors.Is(why, context.Canceled):
+		return ErrDetached
+	}
+
+	t.env.Note("the job may still be running on its hosts")
+	return why
+}
+
+// run starts the job or attaches to it. Unless h.Detach is set, it then waits for the job's end, and saves its metrics.
+func (h Hosts) run(ctx context.Context, mon *monitor, cluster *ssh.Cluster) error {
+	t := mon.training
+
+	live, isFound := cluster.Find(ctx)
+	isLive := isFound && !live.State.HasEnded()
+	if isLive && !t.plan.Resume {
+		return job.BadInput(fmt.Errorf("job %s %w, and is %s", live.Job, ErrAlreadyLaunched, live.State))
+	}
+
+	if isLive {
+		if err := t.attach(ctx, live); err != nil {
+			return err
+		}
+		t.env.Note(fmt.Sprintf("attaching to the job, at step %d", live.Step))
+	} else {
+		if err := t.beginWithStore(ctx); err != nil {
+			return err
+		}
+
+		// A job that has finished needs no hosts, which the user may have given back.
+		if m, isFinished := t.finishedCheckpoint(ctx); isFinished {
+			return mon.takeFinished(ctx, m, live)
+		}
+
+		t.noteEarlierFailure(ctx)
+		t.env.Note(describeLanes(t.spec.Batching, t.spec.Placement))
+	}
+
+	hosts, file, err := h.hosts(ctx)
+	if err != nil {
+		return job.BadInput(err)
+	}
+	if err := cluster.Start(ctx, hosts, file); err != nil {
+		return err
+	}
+
+	info, err := t.upload(ctx)
+	if err != nil {
+		return err
+	}
+
+	// A job in a temporary cluster does not queue for a larger machine, and carries only what its nodes need to know.
+	needs := memory.NewPlan(t.plan.Spec, t.plan.Base)
+	needs.Nodes = t.spec.MinNodes
+	info.Scheduling.Memory = needs.ForNodes()
+
+	if err := cluster.Submit(ctx, info); err != nil {
+		return err
+	}
+
+	t.warnIfSlow(ctx, cluster.Client()) // By now the hosts have joined.
+	if h.Detach {
+		return nil
+	}
+	return mon.followAndCollect(ctx, mon.saveMetricsWithHistory)
+}
+
+// takeFinished records the outcome of a job whose last checkpoint is m. live is its status, if its cluster is still there.
+func (mon *monitor) takeFinished(ctx context.Context, m checkpoint.Manifest, live api.Status) error {
+	mon.status = live
+	mon.status.State = job.Finished
+	mon.status.End = &ledger.End{Step: m.Step}
+	mon.status.Mixed = m.Mixed
+
+	mon.startReporting(ctx)
+	if err := mon.saveMetricsWithHistory(ctx, nil); err != nil {
+		return err
+	}
+
+	// This process has not seen the job run, so the run's time is that of its steps.
+	steps, err := mon.run.Curve()
+	for _, step := range steps {
+		mon.startTime = mon.startTime.Add(-time.Duration(step.Seconds * float64(time.Second)))
+	}
+	mon.reporter.Add(steps)
+	return err
+}
+
+// noteEarlierFailure tells the user why the job has ended, if it failed while no process was attached.
+func (t *training) noteEarlierFailure(ctx context.Context) {
+	why, err := history.Failure(ctx, t.store, t.run.Job, t.run.Identity)
+	switch {
+	case err != nil:
+		t.env.Note("cannot read whether the job has failed before: " + err.Error())
+	case why != "":
+		t.env.Note("the job has failed before, and is tried again: " + why)
+	}
+}
+
+// config returns the configuration of the cluster. It also sets the job's store and its number of nodes.
 func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err error) {
 	if err := checkHasNodes(t.spec.Method, t.spec.TaskType); err != nil {
 		return cfg, err
@@ -136,44 +252,62 @@ func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err err
 	if err != nil {
 		return cfg, err
 	}
-	if err := t.overrideSpec("store=" + store); err != nil {
+	if err := t.useClusterStore(ctx, store); err != nil {
 		return cfg, err
 	}
 
 	cfg = ssh.Config{
+		Job:           t.run.Job,
+		Store:         store,
+		Runner:        ssh.SSH{Program: orCommand(h.SSH, "ssh")},
 		Program:       h.Program,
 		OtherPrograms: h.OtherPrograms,
-		Job:           t.run.Job,
-		Store:         t.spec.Store,
 		Devices:       cmp.Or(h.Devices, "all"),
+		Spot:          cmp.Or(h.Spot, "auto"),
 		Port:          cmp.Or(h.Port, wire.HubPort),
-		Env:           append(slices.Clip(open.Env), backend.FlagsEnv, xlaplugin.IndexEnv),
+		MaxWait:       cmp.Or(h.MaxWait, DefaultMaxWait),
 		LogDir:        t.run.Path(run.LogDir),
 		Note:          t.env.Note,
 		Progress:      t.env.Progress,
 		Offline:       t.env.Offline,
 		AllowPrograms: t.spec.RunsPrograms(), // Grader scripts are allowed, because they run on the user's own machines.
 	}
-	if cfg.Hosts, cfg.Runner, err = h.machines(ctx); err != nil {
-		return cfg, err
+
+	if h.List == "" && ssh.InAllocation() {
+		cfg.Runner = ssh.Srun{Program: orCommand(h.SSH, "srun")}
+		if h.Detach {
+			return cfg, ErrCannotDetach
+		}
 	}
 
-	if strings.HasPrefix(store, s3.Scheme) && os.Getenv(s3.SessionTokenEnv) != "" {
-		t.env.Emit(run.Warning{Text: "the hosts get your " + s3.SessionTokenEnv + ", which they cannot renew; once it has expired, " +
-			"the job can save only if the hosts have a role or a profile of their own that may use the store"})
+	for _, key := range append(slices.Clip(s3.Env), backend.FlagsEnv, xlaplugin.IndexEnv) {
+		if value, ok := os.LookupEnv(key); ok {
+			cfg.Env = append(cfg.Env, key+"="+value)
+		}
 	}
-	return cfg, os.MkdirAll(cfg.LogDir, 0o755)
+
+	if strings.HasPrefix(store, s3.Scheme) {
+		var isTemporary bool
+		if cfg.Credentials, isTemporary = s3.Forward(); isTemporary {
+			t.env.Emit(run.Warning{Text: "the hosts get your AWS_SESSION_TOKEN, which they cannot renew; once it has expired, the job " +
+				"can save only if the hosts have a role or a profile of their own, or if you attach again with fresh credentials"})
+		}
+	}
+	return cfg, nil
 }
 
-// machines returns the hosts, and the runner that starts commands on them.
-func (h Hosts) machines(ctx context.Context) ([]ssh.Host, ssh.Runner, error) {
-	if h.List != "" {
-		hosts, err := ssh.ReadHosts(h.List)
-		return hosts, ssh.SSH{Program: orCommand(h.SSH, "ssh")}, err
+// hosts returns the hosts, and the file that may list others later. file is "" for a list or a pipe.
+func (h Hosts) hosts(ctx context.Context) (hosts []ssh.Host, file string, err error) {
+	if h.List == "" {
+		hosts, err = ssh.SlurmHosts(ctx)
+		return hosts, "", err
 	}
 
-	hosts, err := ssh.SlurmHosts(ctx)
-	return hosts, ssh.Srun{Program: orCommand(h.SSH, "srun")}, err
+	if info, err := os.Stat(h.List); err == nil && info.Mode().IsRegular() {
+		file = h.List
+	}
+	hosts, err = ssh.ReadHosts(h.List)
+	return hosts, file, err
 }
 
 func orCommand(command []string, fallback string) []string {

@@ -69,6 +69,17 @@ func (t *training) describeData(ctx context.Context) {
 	}
 }
 
+// upload puts all that a cluster's nodes need into the store, and returns the job description to submit.
+func (t *training) upload(ctx context.Context) (wire.JobInfo, error) {
+	info, err := t.putInputs(ctx)
+	if err != nil {
+		return info, err
+	}
+
+	info.Model, err = t.putModel(ctx)
+	return info, err
+}
+
 // putInputs uploads the tokenized data and the init_from adapter to the store, each under its hash. It returns the
 // job description to submit to the coordinators.
 func (t *training) putInputs(ctx context.Context) (info wire.JobInfo, err error) {

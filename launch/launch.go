@@ -19,6 +19,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/gofrs/flock"
@@ -124,6 +125,8 @@ type training struct {
 	startTime time.Time
 	hasRecord bool // whether run.json has been written
 	lock      *flock.Flock
+
+	background sync.WaitGroup // work that close waits for
 
 	attached    bool   // whether this process only waits for a job that an earlier process submitted
 	resumedStep uint64 // the step of the checkpoint from which the job continues
@@ -373,6 +376,8 @@ func (t *training) stateWithResult() job.State {
 // close unlocks the output directory. It also allows the job's inputs to be pruned from the store, unless a cluster
 // may still run the job.
 func (t *training) close(ctx context.Context) {
+	t.background.Wait()
+
 	if !t.inCluster {
 		if err := t.holder.Release(context.WithoutCancel(ctx)); err != nil {
 			t.env.Note("pruning the store may keep the inputs of this job: " + err.Error())

@@ -6,11 +6,15 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"carillon/cluster/client"
+	"carillon/cluster/history"
 	"carillon/internal/durable"
+	"carillon/internal/timeouts"
+	"carillon/job"
 	"carillon/run"
 	"carillon/train"
 )
@@ -45,26 +49,86 @@ func (mon *monitor) fetchMetrics(ctx context.Context, after uint64) ([]train.Met
 	return mon.client.Metrics(ctx, mon.run.Job, after)
 }
 
-// saveMetrics writes the per-step metrics of a cluster's job, which has ended, to the run's directory. It merges three
-// sources: the file from before the job was resumed, the metrics collected while it ran, and a final fetch.
-func (mon *monitor) saveMetrics(ctx context.Context, collected *collector) error {
+// followAndCollect follows a cluster's job, and reports its metrics as they come. If the job does not fail, save gets them at its end.
+func (mon *monitor) followAndCollect(ctx context.Context, save func(ctx context.Context, collected []train.Metrics) error) error {
+	mon.startReporting(ctx)
+	lasting := context.WithoutCancel(ctx)
+
+	collector := collect(lasting, metricsInterval, mon.fetchAndReport)
+	err := mon.follow(ctx)
+	collected := collector.finish()
+	if err != nil {
+		// The last metrics may explain the failure, so send them to the experiment trackers, such as MLflow.
+		if mon.status.State == job.Failed {
+			_, _ = mon.fetchAndReport(ctx, 0)
+		}
+		return err
+	}
+
+	// If the job was submitted earlier and this process only attached to it, our own clock missed its start. Take the
+	// run time from the cluster, and leave the time to the first step unknown.
+	if mon.attached {
+		mon.startTime = time.Now().Add(-time.Duration(mon.status.RunTime * float64(time.Second)))
+		mon.run.FirstStep = 0
+	}
+	return save(lasting, collected)
+}
+
+// withEarlierMetrics adds the lines that the run's file has from before the job was resumed.
+func (mon *monitor) withEarlierMetrics(lines []train.Metrics) ([]train.Metrics, error) {
 	earlier, err := mon.run.Curve()
+	return mon.upToEnd(mergeLines(lines, earlier)), err
+}
+
+// upToEnd drops the lines after the step at which the job has ended. Those steps were lost.
+func (mon *monitor) upToEnd(lines []train.Metrics) []train.Metrics {
+	return slices.DeleteFunc(lines, func(m train.Metrics) bool { return m.Step > mon.status.End.Step })
+}
+
+// saveMetrics writes the per-step metrics of a permanent cluster's job, which has ended, to the run's directory. It merges three
+// sources: the file from before the job was resumed, the metrics collected while it ran, and a final fetch.
+func (mon *monitor) saveMetrics(ctx context.Context, collected []train.Metrics) error {
+	known, err := mon.withEarlierMetrics(collected)
 	if err != nil {
 		return err
 	}
 
-	steps := mon.status.End.Step
-	earlier = slices.DeleteFunc(earlier, func(m train.Metrics) bool { return m.Step > steps })
 	fetchAll := func() ([]train.Metrics, error) {
 		lines, err := mon.fetchMetrics(ctx, 0)
-		return mergeLines(lines, slices.Concat(collected.finish(), earlier)), err
+		return mergeLines(lines, known), err
 	}
 
-	lines, err := awaitMetrics(fetchAll, steps, metricsTimeout)
+	lines, err := awaitMetrics(fetchAll, mon.status.End.Step, metricsTimeout)
 	if errors.Is(err, client.ErrPartial) {
 		mon.env.Note("metrics: " + err.Error())
 	} else if err != nil {
 		return err
+	}
+	return writeMetrics(mon.run.Path(run.MetricsFile), lines)
+}
+
+// saveMetricsWithHistory is saveMetrics for a temporary cluster. A silent coordinator will not come back, so it is not waited for.
+// The steps that are missing then come from the job's history in the store. The export warns if some still are.
+func (mon *monitor) saveMetricsWithHistory(ctx context.Context, collected []train.Metrics) error {
+	fetching, cancel := context.WithTimeout(ctx, timeouts.Suspect)
+	defer cancel()
+
+	var last []train.Metrics
+	if mon.status.Leader.ID != "" {
+		last, _ = mon.fetchMetrics(fetching, 0)
+	}
+
+	lines, err := mon.withEarlierMetrics(mergeLines(last, collected))
+	if err != nil {
+		return err
+	}
+
+	if uint64(len(lines)) < mon.status.End.Step {
+		stored, err := history.Metrics(ctx, mon.store, mon.run.Job, mon.run.Identity)
+		if err != nil {
+			return fmt.Errorf("read the job's metrics from the store: %w", err)
+		}
+		lines = mon.upToEnd(mergeLines(lines, stored))
 	}
 	return writeMetrics(mon.run.Path(run.MetricsFile), lines)
 }

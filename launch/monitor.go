@@ -9,30 +9,41 @@ import (
 	"time"
 
 	"carillon/cluster/api"
-	"carillon/cluster/client"
 	"carillon/internal/timeouts"
 	"carillon/job"
 	"carillon/run"
 	"carillon/train"
 )
 
+// jobClient reaches the coordinators of a job. *client.Client documents the methods.
+type jobClient interface {
+	Status(context.Context, job.ID) (api.Status, error)
+	Stop(context.Context, api.StopRequest) error
+	Metrics(ctx context.Context, id job.ID, after uint64) ([]train.Metrics, error)
+}
+
 // monitor follows a job that was submitted.
 type monitor struct {
 	*training
-	client   *client.Client
+	client   jobClient
 	interval time.Duration
 
 	// keepRunning leaves the job running when the context ends.
 	keepRunning bool
+	// mayDetach does so only if the context's cause is ErrDetach.
+	mayDetach bool
 	// waitsForLeader keeps polling however long the coordinators have no leader, instead of failing after leaderTimeout.
 	waitsForLeader bool
-	// supervise checks the job's processes. An error means that the job cannot continue.
+	// supervise, unless it is nil, checks the job's processes. An error means that the job cannot continue.
 	supervise func(api.Status) error
+	// saveAdvice is shown when the job becomes unable to save.
+	saveAdvice string
 
 	status        api.Status      // the latest status
 	followedSince time.Time       // when monitoring began
 	unanswered    time.Duration   // the time since the leader last replied, not counting time when this machine slept
 	told          map[string]bool // the notes that the user has already seen
+	cannotSave    bool            // whether the user was told that the job cannot save
 	highestStep   uint64          // the highest step that a status has reported
 	lostUntil     uint64          // steps up to this one were lost in a failure, and are being repeated
 	health        run.Health
@@ -60,14 +71,14 @@ func (mon *monitor) follow(ctx context.Context) error {
 	mon.told = map[string]bool{}
 	mon.health = run.NewHealth(mon.spec)
 
-	// When ctx ends, either return and leave the job running, or ask the job to stop and poll until it has.
-	var detach <-chan struct{}
-	if mon.keepRunning {
-		detach = ctx.Done()
-	} else {
-		cleanup := mon.stopWithContext(ctx)
-		defer cleanup()
+	if mon.supervise == nil {
+		mon.supervise = func(api.Status) error { return nil }
 	}
+
+	// When ctx ends, either return and leave the job running, or ask the job to stop and poll until it has.
+	detach := make(chan struct{})
+	cleanup := mon.stopWithContext(ctx, detach)
+	defer cleanup()
 
 	tick := time.Tick(mon.interval)
 	for {
@@ -148,13 +159,18 @@ func (mon *monitor) noteAnswer(answered bool, took time.Duration) {
 	mon.unanswered += min(took, 2*timeouts.Network)
 }
 
-// stopWithContext asks the leader to stop the job once ctx ends. Calling cleanup cancels this. The request runs in
-// its own goroutine, because a slow event listener can block the polling loop.
-func (mon *monitor) stopWithContext(ctx context.Context) (cleanup func()) {
+// stopWithContext asks the leader to stop the job once ctx ends, or closes detach if the job is to keep running. Calling cleanup
+// cancels this. The request runs in its own goroutine, because a slow event listener can block the polling loop.
+func (mon *monitor) stopWithContext(ctx context.Context, detach chan<- struct{}) (cleanup func()) {
 	asking, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	done := make(chan struct{})
 	unregister := context.AfterFunc(ctx, func() {
 		defer close(done)
+
+		if mon.keepRunning || (mon.mayDetach && errors.Is(context.Cause(ctx), ErrDetach)) {
+			close(detach)
+			return
+		}
 
 		reason := "requested by the user"
 		if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) {
@@ -216,9 +232,11 @@ func (mon *monitor) update(s api.Status) {
 		}
 	}
 
+	mon.noteCannotSave(s)
 	mon.tellOnce(s.Advice)
 	mon.noteWaiting(s)
-	if s.State == job.Waiting && len(s.Nodes) == 0 && time.Since(mon.followedSince) > noMachinesDelay {
+	hasBegun := len(mon.run.Rosters) > 0
+	if s.State == job.Waiting && len(s.Nodes) == 0 && !hasBegun && time.Since(mon.followedSince) > noMachinesDelay {
 		mon.tellOnce("no machine has joined the job yet: " + s.Waiting)
 	}
 
@@ -228,6 +246,21 @@ func (mon *monitor) update(s api.Status) {
 
 	mon.status = s
 	mon.env.Emit(mon.statusEvent(s))
+}
+
+// noteCannotSave tells the user when the store begins and ends to fail, if two consecutive statuses agree. The errors say how it fails.
+func (mon *monitor) noteCannotSave(s api.Status) {
+	hasChanged := s.CannotSave == mon.status.CannotSave && s.CannotSave != mon.cannotSave
+	if !hasChanged || mon.saveAdvice == "" || s.State.HasEnded() {
+		return
+	}
+
+	mon.cannotSave = s.CannotSave
+	if s.CannotSave {
+		mon.warn(mon.saveAdvice)
+	} else {
+		mon.env.Note("the store works again")
+	}
 }
 
 // noteWaiting tells the user why the job is queued, or why someone else has stopped it.

@@ -254,12 +254,19 @@ func (t *training) leavesCheckToNodes(ctx context.Context) bool {
 	}
 
 	m, err := checkpoint.Latest(ctx, t.store, t.run.Job)
-	if err != nil {
-		return false
-	}
+	return err == nil && !t.isLast(m)
+}
 
+// isLast reports whether the job runs no step after a checkpoint. t.data must be set.
+func (t *training) isLast(m checkpoint.Manifest) bool {
 	stoppedEarly := m.BestSoFar != nil && t.spec.StopsEarly(m.BestSoFar.Since)
-	return !stoppedEarly && m.Step < t.spec.LastStep(t.spec.TotalSteps(t.data.train))
+	return stoppedEarly || m.Step >= t.spec.LastStep(t.spec.TotalSteps(t.data.train))
+}
+
+// finishedCheckpoint returns the newest checkpoint, if it leaves nothing for nodes to do. Call it after beginWithStore.
+func (t *training) finishedCheckpoint(ctx context.Context) (_ checkpoint.Manifest, ok bool) {
+	m, err := checkpoint.Latest(ctx, t.store, t.run.Job)
+	return m, err == nil && t.isLast(m) && !m.EvalDue
 }
 
 // recoverCheckpoint verifies the newest checkpoint m, and returns the checkpoint to resume from. If m is damaged,

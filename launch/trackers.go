@@ -22,7 +22,9 @@ func (t *training) configureTrackers() (err error) {
 		return job.BadInput(fmt.Errorf("report_to is mlflow, but %w; report_to: none trains without it", err))
 	}
 
-	if cluster, ok := t.runner().(Cluster); ok && cluster.NoWait {
+	cluster, _ := t.runner().(Cluster)
+	hosts, _ := t.runner().(Hosts)
+	if cluster.NoWait || hosts.Detach {
 		t.env.Note("report_to: a cluster does not report to MLflow, so the job appears there only once you wait for it")
 	}
 	return nil

@@ -65,7 +65,13 @@ type Config struct {
 	Log          *slog.Logger
 
 	AllowPrograms bool // whether the nodes may run a job's grader programs
+
+	// OnHeartbeat, unless it is nil, is called after each heartbeat. The reply is zero if no leader has answered.
+	OnHeartbeat func(wire.MachineHeartbeat, wire.MachineReply)
 }
+
+// DefaultCacheSize is the usual Config.CacheSize, as diskcache.ParseSize takes it.
+const DefaultCacheSize = "20%"
 
 // agent holds the state of Run.
 type agent struct {
@@ -269,6 +275,9 @@ func (a *agent) sendHeartbeat(ctx context.Context, hb wire.MachineHeartbeat) (wi
 	}
 
 	reply, err := a.control.SendMachineHeartbeat(ctx, hb)
+	if a.cfg.OnHeartbeat != nil {
+		a.cfg.OnHeartbeat(hb, reply)
+	}
 	if err != nil {
 		a.warnNoAnswer(err)
 		return reply, err

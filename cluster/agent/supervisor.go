@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"carillon/cluster/api"
 	"carillon/cluster/schedule"
 	"carillon/cluster/wire"
 	"carillon/internal/errcode"
@@ -198,7 +199,7 @@ func (s *Supervisor) newHeartbeat() wire.MachineHeartbeat {
 		hb.ErrorCode, hb.Error = errcode.Split(last)
 	}
 	if hb.Leaving {
-		hb.State = "leaving"
+		hb.State = api.StateLeaving
 	}
 	return hb
 }

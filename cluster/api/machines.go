@@ -35,6 +35,9 @@ type Accelerators struct {
 	HostCores     int   `json:"host_cores"`
 }
 
+// StateLeaving is the state that a machine reports while its nodes hand over or save their state.
+const StateLeaving = "leaving"
+
 // The leader assigns these states to machines. Otherwise a machine reports its own state, such as "idle" or "working".
 const (
 	StateLeft        = "left"

@@ -28,7 +28,8 @@ type Status struct {
 	Nodes        []NodeStatus          `json:"nodes"`                // members of the roster first, by rank
 	MoreNodes    int                   `json:"more_nodes,omitempty"` // how many nodes do not fit into the list
 	Leader       Leader                `json:"leader"`
-	SavedStep    uint64                `json:"saved_step"` // step of the checkpoint that HEAD names
+	SavedStep    uint64                `json:"saved_step"`            // step of the checkpoint that HEAD names
+	CannotSave   bool                  `json:"cannot_save,omitempty"` // whether the store refuses or does not answer; Errors says how
 	Generation   uint64                `json:"generation"`
 	Mixed        bool                  `json:"mixed,omitempty"` // backends that round differently took part, so it is not reproducible
 	Fired        []job.Drill           `json:"fired"`           // the fault drills (coordinator kills, node joins) carried out so far

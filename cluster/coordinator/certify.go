@@ -125,8 +125,8 @@ func (c *Coordinator) revoke(u leader.User, name string) error {
 		}
 	}
 
-	// A revoked coordinator can no longer vote, so it is removed first. The lock keeps it from joining again in between. If it
-	// was the leader, the client repeats the request at the next one.
+	// A revoked coordinator can no longer vote, so it is removed first. The lock keeps a follower from joining again in between.
+	// A leader only removes itself, and the client repeats the request at the next one.
 	if coordinator, ok := strings.CutPrefix(name, string(pki.Coordinator)+"/"); ok {
 		c.membershipMu.Lock()
 		defer c.membershipMu.Unlock()

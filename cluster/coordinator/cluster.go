@@ -30,6 +30,9 @@ type ClusterConfig struct {
 	Listen    string   // host:port of the embedded NATS server; Raft listens on the next port
 	Advertise string   // HOST or HOST:PORT at which the others reach this one; "": Listen's host, or detected
 	Join      []string // NATS URLs of the cluster's initial coordinators, including this one
+
+	// AdvertiseRaft is the HOST:PORT at which the others reach Raft; "": the port after the advertised one.
+	AdvertiseRaft string
 }
 
 // The requests of coordinators to each other.
@@ -99,6 +102,10 @@ func (c *Coordinator) ownLedgerConfig() (lc ledger.Config, err error) {
 		return lc, err
 	}
 
+	if _, err := wire.OffsetPort(strings.TrimPrefix(c.hub.Addr(), "nats://"), 1); err != nil && cluster.AdvertiseRaft == "" {
+		return lc, err
+	}
+
 	lc.Addr = c.self().Addr
 	return lc, nil
 }
@@ -106,7 +113,7 @@ func (c *Coordinator) ownLedgerConfig() (lc ledger.Config, err error) {
 // self returns this coordinator as a voter, at its current address.
 func (c *Coordinator) self() ledger.Peer {
 	addr, _ := wire.OffsetPort(strings.TrimPrefix(c.hub.Addr(), "nats://"), 1) // ownLedgerConfig has checked the port.
-	return ledger.Peer{ID: c.raftID, Addr: addr}
+	return ledger.Peer{ID: c.raftID, Addr: cmp.Or(c.cfg.Cluster.AdvertiseRaft, addr)}
 }
 
 // servePeerInfo starts answering verbPeerInfo, so that the other coordinators can discover this one.
@@ -354,7 +361,7 @@ func (c *Coordinator) addNonvoter(payload []byte) ([]byte, error) {
 				continue
 			}
 
-			if c.mayRun(old) {
+			if c.mayBeAlive(old) {
 				return fmt.Errorf("coordinator %s at %s has the same name or address, and has been heard lately; "+
 					"if it still runs, start this one with its own name and certificate", old.ID, old.Addr)
 			}

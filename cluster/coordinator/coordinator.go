@@ -39,13 +39,16 @@ type Config struct {
 	// faults of machines and of the store instead of failing, and its ledger is backed up in the store.
 	Permanent bool
 
+	// MaxWait and LedgerID are set in a temporary cluster, as in leader.Config. Such a cluster keeps its job's history in the store.
+	MaxWait  time.Duration
+	LedgerID string
+
 	Dir       string // the ledger's directory
 	Store     objstore.Store
 	StoreAddr string        // the store's address, which the coordinator passes on to clients
 	OutputDir string        // directory of metrics.jsonl or, if Cluster is set, of each job's metrics file
 	Kill      func()        // kills this coordinator in a fault drill; nil: SIGKILL to this process
 	Patience  time.Duration // how long a leader may be stalled or unreachable before it steps down; 0: DefaultPatience
-	Linger    time.Duration // the longest that a shutdown waits for connected machines to save and leave
 	Log       *slog.Logger
 
 	beforeLedgerWrite func() error // for tests: called before each write to raft's log, to simulate a bad disk
@@ -148,6 +151,8 @@ func (c *Coordinator) newLeader() *leader.Leader {
 		Hub:         c.hub,
 		Store:       c.cfg.Store,
 		Permanent:   c.cfg.Permanent,
+		MaxWait:     c.cfg.MaxWait,
+		LedgerID:    c.cfg.LedgerID,
 		MetricsFile: metricsFile,
 		StoreAddr:   c.cfg.StoreAddr,
 		OutputDir:   c.cfg.OutputDir,
@@ -207,8 +212,6 @@ func (c *Coordinator) peer(id string) Peer {
 // Run does the coordinator's work until ctx ends, then closes it. A leader first hands
 // over to another voter.
 func (c *Coordinator) Run(ctx context.Context) error {
-	ctx, stop := c.lingering(ctx)
-	defer stop()
 	ctx, cancel := context.WithCancelCause(ctx)
 
 	var background sync.WaitGroup
@@ -221,6 +224,9 @@ func (c *Coordinator) Run(ctx context.Context) error {
 	}
 	if c.cfg.Permanent {
 		background.Go(func() { c.keepBackup(ctx) })
+	}
+	if c.cfg.MaxWait > 0 {
+		background.Go(func() { c.keepHistory(ctx) })
 	}
 	background.Go(func() { c.supervise(ctx) })
 	for _, hub := range c.hubs() {

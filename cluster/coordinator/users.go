@@ -128,7 +128,7 @@ func (c *Coordinator) cluster([]byte) ([]byte, error) {
 		Leader:       c.cfg.ID,
 		Coordinators: c.ledger.Servers(),
 		Nonvoters:    c.ledger.Nonvoters(),
-		Silent:       slices.DeleteFunc(c.ledger.Servers(), c.mayRun),
+		Silent:       slices.DeleteFunc(c.ledger.Servers(), c.mayBeAlive),
 		Refused:      c.hub.Refused(),
 		Revoked:      s.Revoked,
 		Certificates: slices.Clone(s.Certificates),
@@ -171,8 +171,8 @@ func (c *Coordinator) removeFor(u leader.User, id string) error {
 	})
 }
 
-// removeServer is the only way out of raft's membership. It refuses a removal that would leave no majority. Otherwise it calls
-// record, and then removes the coordinator. membershipMu is held.
+// removeServer makes every configuration change that removes a server. It refuses one that would leave no majority. Otherwise it
+// calls record, and then removes the coordinator. membershipMu is held.
 func (c *Coordinator) removeServer(id string, record func() error) error {
 	remaining := slices.DeleteFunc(c.ledger.Voters(), func(p ledger.Peer) bool { return p.ID == id })
 	if len(remaining) == 0 {
@@ -209,7 +209,7 @@ func (c *Coordinator) hasHeard(p ledger.Peer) bool {
 	return p.ID == c.voterID() || slices.ContainsFunc(c.otherReports(time.Now()), func(r report) bool { return r.ID == p.ID })
 }
 
-// mayRun is like hasHeard, but after its start, this coordinator gives the others time to report.
-func (c *Coordinator) mayRun(p ledger.Peer) bool {
+// mayBeAlive is like hasHeard, but after its start, this coordinator gives the others time to report.
+func (c *Coordinator) mayBeAlive(p ledger.Peer) bool {
 	return c.hasHeard(p) || time.Since(c.opened) < c.cfg.Patience
 }

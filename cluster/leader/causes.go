@@ -1,12 +1,6 @@
 package leader
 
-import (
-	"fmt"
-	"strings"
-
-	"carillon/cluster/wire"
-	"carillon/internal/errcode"
-)
+import "carillon/internal/errcode"
 
 // This file distinguishes a faulty job from faulty machines (cluster/PROTOCOL.md#a-permanent-cluster-waits). Its
 // functions only read a snapshot of the job, the view.
@@ -37,9 +31,9 @@ func isOutage(code errcode.Code) bool {
 	return code == errcode.StoreUnavailable || code == errcode.Network || code == errcode.OwnAddress
 }
 
-// failOnFullStore fails a job if a node reports that the store is full. A permanent cluster waits for space instead.
+// failOnFullStore fails a job if a node reports that the store is full. A cluster waits for space instead.
 func failOnFullStore(v *view) decision {
-	if v.permanent {
+	if v.canGetNodes {
 		return decision{}
 	}
 
@@ -49,56 +43,4 @@ func failOnFullStore(v *view) decision {
 		}
 	}
 	return decision{}
-}
-
-// failWithoutMachines fails a job whose remaining machines cannot provide min_nodes nodes. It first waits until the
-// finished steps are saved. A permanent cluster waits for new machines instead.
-func failWithoutMachines(v *view) decision {
-	isStarting := !v.hasTrained() && v.now.Sub(v.memory.jobSince) < driverWait
-	if v.permanent || len(v.machines) == 0 || isStarting {
-		return decision{}
-	}
-
-	nodes := 0
-	for _, m := range v.fittingMachines() {
-		// A machine that has just left still counts. The signal that ended it may be about to stop the job as well,
-		// and the job should then end as stopped, not as failed.
-		isThere := m.isPresent(v.now) || v.now.Sub(m.lastSeen) < returnTimeout
-		if isThere && !v.exceedsStartLimit(m) {
-			nodes += m.nodeCount()
-		}
-	}
-
-	needed := v.needs().MinNodes
-	if nodes >= needed {
-		return decision{}
-	}
-
-	if v.hasUnsavedSteps() || v.savingFailedNode() != "" {
-		return decision{}
-	}
-
-	var reasons []string
-	for _, m := range v.machines {
-		reasons = append(reasons, v.whyUnusable(m))
-	}
-	return v.fail(fmt.Errorf("too few machines can run the job (%d of %d nodes): %s; step %d is saved",
-		nodes, needed, wire.Shorten(strings.Join(reasons, ", "), maxErrorSize), v.job.SavedStep()))
-}
-
-// whyUnusable says why a machine cannot run the job. If nothing else is wrong with the machine, it names its kind.
-func (v *view) whyUnusable(m *machineState) string {
-	_, startErr := v.failedStartsOf(m)
-	switch {
-	case healthOf(v.strikes, m).isQuarantined:
-		return m.name + " computes wrong results"
-	case startErr != nil:
-		return startErr.Error()
-	case m.heartbeat.Leaving:
-		return m.name + " has left"
-	case !m.isPresent(v.now):
-		return m.name + " is lost"
-	default:
-		return fmt.Sprintf("%s is of the kind %q", m.name, m.heartbeat.Offer.Kind)
-	}
 }

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -22,12 +23,14 @@ type view struct {
 	now         time.Time
 	job         *ledger.Job
 	spec        job.Spec // zero: the job has no spec yet
+	specErr     error    // why the spec cannot be decoded
 	memory      leaderMemory
 	nodes       []*nodeState // the job's nodes, sorted by id
 	machines    machineTable
 	strikes     map[string][]ledger.Strike    // keyed by the machine's name
 	clock       time.Time                     // the ledger's own time, which stands still while there is no leader
 	permanent   bool                          // whether machines are added and repaired over time, so that jobs wait for them
+	maxWait     time.Duration                 // see Config.MaxWait
 	canGetNodes bool                          // whether a machine could start another node, now or later
 	assigned    map[job.NodeID]api.Assignment // the job that the scheduler has given to each machine, by machine id
 }
@@ -56,6 +59,7 @@ type leaderMemory struct {
 	stopping  lasting      // how long the job has been stopping
 	unwritten lasting      // how long steps have been waiting for metrics.jsonl while none was written
 	crashing  lasting      // how long the job has had crashBudget repeated crashes
+	waits     waits
 	machines  machineHistory
 
 	// struck holds the IDs of recently recorded strikes. If a user clears a strike from the ledger while the failed
@@ -93,13 +97,13 @@ var rules = []func(*view) decision{
 	failOnMemberError,
 	endWhenComplete,
 	countEvaluation,
+	failAfterMaxWait,
 	stopAtTimeLimit,
 	stopWhenAllLeave,
 	endWhenStopped,
 	failOnCrashes,
 	suspendWhenAllLost,
 	failOnStartErrors,
-	failWithoutMachines,
 	setFingerprint,
 	recordKind,
 	fireDrill,
@@ -138,8 +142,8 @@ func (v *view) afterMetrics(d decision) decision {
 }
 
 // failOnFault ends the job if only a person can help: two nodes have different digests,
-// or another ledger has claimed its checkpoints.
-func failOnFault(v *view) decision { return v.fail(v.memory.fault) }
+// another ledger has claimed its checkpoints, or its spec cannot be decoded.
+func failOnFault(v *view) decision { return v.fail(cmp.Or(v.memory.fault, v.specErr)) }
 
 // fail returns the decision to end the job with err. If err is nil, it decides nothing.
 func (v *view) fail(err error) decision {

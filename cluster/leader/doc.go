@@ -13,7 +13,8 @@
 // (storeWorker) and at the metrics file (metricsWorker) may hang, so each has its own goroutine.
 //
 // `carillon train`, `carillon launch` and a permanent cluster all use this package. With Config.Permanent, jobs wait
-// for broken machines to be repaired instead of failing, and scripted failures (drills) are refused.
+// for broken machines to be repaired instead of failing, and scripted failures (drills) are refused. With Config.MaxWait, they
+// wait for a limited time.
 //
 // # Failure
 //

@@ -120,7 +120,12 @@ func (w storeWorker) claimHead(ctx context.Context, j *ledger.Job) error {
 	if j.Incarnation > 0 {
 		claimant.Generation = j.Generation + 1 // A user has replaced a damaged HEAD, which rolls the job back.
 	}
-	if _, err := checkpoint.Claim(ctx, w.l.cfg.Store, j.ID, claimant); err != nil {
+
+	head, err := checkpoint.Claim(ctx, w.l.cfg.Store, j.ID, claimant)
+	if errors.Is(err, checkpoint.ErrDeposed) && head.IsClaimedByOther(claimant.Ledger) {
+		return w.handleMovedHead(ctx, j, head)
+	}
+	if err != nil {
 		return fmt.Errorf("claim the store: %w", err)
 	}
 	return w.followHead(ctx, j, "")
@@ -179,6 +184,7 @@ func (w storeWorker) followHead(ctx context.Context, j *ledger.Job, reason strin
 	claim.EvalDue = m.EvalDue
 	claim.Fingerprint = m.Fingerprint
 	claim.Mixed = m.Mixed
+	claim.DeviceSettings = m.DeviceSettings
 	return w.recordClaim(ctx, j, head, claim)
 }
 

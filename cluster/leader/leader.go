@@ -42,8 +42,16 @@ type Config struct {
 	Store  objstore.Store
 
 	// Permanent says that machines are added and repaired over time, and that the users are not trusted. Jobs then
-	// wait out every fault of a machine or the store. Otherwise a job fails once no machine can continue it.
+	// wait out every fault of a machine or the store.
 	Permanent bool
+
+	// MaxWait is set in a temporary cluster, which runs one job on machines that may be replaced. The job fails once it has
+	// run no step for so long, or could not save for so long. With neither Permanent nor MaxWait, there are no machines, and a
+	// job fails as soon as its nodes cannot continue.
+	MaxWait time.Duration
+
+	// LedgerID is the ID that a new ledger gets (see checkpoint.LedgerID); "": a random one.
+	LedgerID string
 
 	StoreAddr   string // the store's address for the nodes; "": the address that each job was submitted with
 	OutputDir   string // directory of the jobs' metrics files
@@ -333,24 +341,23 @@ func (l *Leader) oldestJob() *ledger.Job {
 // jobByID returns a job of the ledger, or nil.
 func (l *Leader) jobByID(id job.ID) *ledger.Job { return l.cfg.Ledger.State().Jobs[id] }
 
-// view returns a snapshot of a job for decide. A spec that cannot be decoded becomes the job's fault. l.mu is held.
+// view returns a snapshot of a job for decide. l.mu is held.
 func (l *Leader) view(now time.Time, s *jobState, j *ledger.Job) *view {
-	spec, err := l.specs.get(j)
-	if err != nil {
-		s.setFault(err)
-	}
+	spec, specErr := l.specs.get(j)
 
 	v := &view{
 		now:         now,
 		clock:       l.clock(now),
 		job:         j,
 		spec:        spec,
+		specErr:     specErr,
 		memory:      s.memory,
 		nodes:       l.nodes.forJob(j),
 		machines:    l.machines,
 		strikes:     l.cfg.Ledger.State().Strikes,
 		permanent:   l.cfg.Permanent,
-		canGetNodes: l.canGetNodes(now),
+		maxWait:     l.cfg.MaxWait,
+		canGetNodes: l.canGetNodes(),
 	}
 
 	if l.term != nil {
@@ -360,10 +367,8 @@ func (l *Leader) view(now time.Time, s *jobState, j *ledger.Job) *view {
 }
 
 // canGetNodes reports whether a machine's agent could start new nodes, now or later. That is false for a local run:
-// `carillon train` starts its nodes itself, without agents. l.mu is held.
-func (l *Leader) canGetNodes(now time.Time) bool {
-	return l.cfg.Permanent || slices.ContainsFunc(l.machines, func(m *machineState) bool { return m.isPresent(now) })
-}
+// `carillon train` starts its nodes itself, without agents.
+func (l *Leader) canGetNodes() bool { return l.cfg.Permanent || l.cfg.MaxWait > 0 }
 
 // decideNext calls decide, and updates the leader's memory of the job.
 func (l *Leader) decideNext(s *jobState, j *ledger.Job) decision {
@@ -374,6 +379,7 @@ func (l *Leader) decideNext(s *jobState, j *ledger.Job) decision {
 		s.memory.rollback.update(v.now, v.corruptingNode() != nil)
 		s.memory.stopping.update(v.now, j.Stop != nil)
 		s.memory.crashing.update(v.now, v.keepsCrashing())
+		s.memory.waits.update(v.now, v.step(), s.saveError(v))
 		v.memory = s.memory
 	})
 

@@ -49,6 +49,10 @@ func (l *Leader) MachineHeartbeat(hb wire.MachineHeartbeat) wire.MachineReply {
 		}
 	}
 
+	if l.cfg.MaxWait > 0 {
+		reply.JobState = state.OnlyJobState()
+	}
+
 	reply.Drain = m.draining
 	health := healthOf(state.Strikes, m)
 	assignedJob := l.term.scheduler.jobOf(&state, &hb)

@@ -52,7 +52,7 @@ func (l *Leader) Propose(e ledger.Entry) error {
 	defer cancel()
 	defer l.wake()
 
-	e.Ledger = rand.Text()
+	e.Ledger = cmp.Or(l.cfg.LedgerID, rand.Text())
 	err := l.cfg.Ledger.Propose(ctx, l.stamped(e))
 	if errors.Is(err, ledger.ErrNotLeader) {
 		return wire.ErrNotLeader

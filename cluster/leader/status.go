@@ -84,6 +84,7 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) api.Status {
 	}
 	s.SavedStep = v.memory.savedStep
 	s.Step = v.step()
+	s.CannotSave = j.End == nil && state.saveError(v) != ""
 
 	nodes := v.nodeStatuses()
 	s.Slowest = slowest(nodes)
@@ -95,7 +96,7 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) api.Status {
 
 // stateAndReason returns a job's state, and what it waits for. l.mu is held.
 func (l *Leader) stateAndReason(j *ledger.Job) (job.State, string) {
-	hasMachines := !l.canGetNodes(time.Now()) || l.term.scheduler.hasMachines(j.ID)
+	hasMachines := !l.canGetNodes() || l.term.scheduler.hasMachines(j.ID)
 
 	switch state := j.State(hasMachines); state {
 	case job.Queued:

@@ -32,6 +32,9 @@ func (w storeWorker) run(ctx context.Context) {
 		return
 	}
 
+	// The store retries a call for a minute, but the user is told of its first failure.
+	ctx = objstore.OnRetry(ctx, w.noteError)
+
 	for {
 		err := w.sync(ctx)
 		if ctx.Err() != nil {
@@ -66,10 +69,10 @@ func (w storeWorker) view(j *ledger.Job) (v *view) {
 }
 
 // noteError records the current error of the store, or clears it if err is nil. Failed work is retried. The exception
-// is a full store, which fails the job unless the cluster is permanent.
+// is a full store, which fails a local run.
 func (w storeWorker) noteError(err error) {
 	w.l.locked(func() { w.setError(topicStore, err) })
-	if errors.Is(err, objstore.ErrFull) && !w.l.cfg.Permanent {
+	if errors.Is(err, objstore.ErrFull) && !w.l.canGetNodes() {
 		w.fail(err)
 	}
 }

@@ -106,6 +106,7 @@ func (j *Job) claim(c Claim) error {
 		j.Fingerprint = Fingerprint{Hash: c.Fingerprint}
 	}
 
+	j.Info.DeviceSettings = cmp.Or(c.DeviceSettings, j.Info.DeviceSettings)
 	j.Incarnation = c.Incarnation
 	j.Generation = c.Generation
 	j.Mixed = c.Mixed || (j.Mixed && c.Moved)

@@ -16,7 +16,7 @@ import (
 
 // Version is the version of entries and of the state's snapshots. Increment it with every change to either, or to Apply: all
 // coordinators must derive the same state from the same log, so they refuse any other version.
-const Version = 6
+const Version = 7
 
 // Entry is one change that the coordinators agreed on. Exactly one of the pointers is
 // set.
@@ -135,6 +135,8 @@ type Claim struct {
 	EvalDue     bool                  `json:"evaluation_due,omitempty"`
 	Fingerprint string                `json:"fingerprint,omitempty"`
 	Mixed       bool                  `json:"mixed,omitempty"`
+
+	DeviceSettings *job.DeviceSettings `json:"device_settings,omitempty"`
 
 	// Moved is set if HEAD has changed since this ledger's first claim, for example by a rollback.
 	Moved bool `json:"moved,omitempty"`

@@ -47,6 +47,15 @@ func (j *Job) State(hasMachines bool) job.State {
 	return job.Queued
 }
 
+// OnlyJobState returns the state of a temporary cluster's job, or "" if it was not submitted yet.
+func (s *State) OnlyJobState() job.State {
+	j := s.Oldest()
+	if j == nil {
+		return ""
+	}
+	return j.State(true)
+}
+
 // enqueue moves a new or reopened job to the end of the queue. A job that was already open keeps its place.
 // previous is the job before the submission, or nil if the job is new.
 func (s *State) enqueue(j *Job, previous *Job) {

@@ -78,7 +78,7 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	flags.StringVar(&cfg.Name, "name", "", "name of this node, unique in the job")
 	coordinators := flags.String("coordinators", "", "addresses of the coordinators, separated by commas")
 	flags.StringVar(&cfg.Listen, "listen", "", "host:port for other nodes (default: any free port of 127.0.0.1)")
-	flags.StringVar(&cfg.Advertise, "advertise", "", "host at which other nodes reach this one")
+	flags.StringVar(&cfg.Advertise, "advertise", "", "host or host:port at which other nodes reach this one")
 	flags.BoolVar(&cfg.ViaHub, "hub", false, "accept no connections: other nodes reach this one through a coordinator")
 
 	var certs pki.Files

@@ -4,329 +4,243 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
-	"carillon/cluster/pki"
-	"carillon/internal/durable"
-	"carillon/internal/subprocess"
+	"carillon/cluster/api"
+	"carillon/cluster/client"
+	"carillon/cluster/daemon"
+	"carillon/cluster/wire"
 	"carillon/job"
+	"carillon/train"
 )
 
-// Config describes a cluster to start.
+// Config describes a cluster.
 type Config struct {
-	Hosts         []Host
+	Job   job.ID
+	Store string
+
 	Runner        Runner
 	Program       string   // path of this program
 	OtherPrograms []string // paths of the same version's programs for other platforms
-	Job           job.ID   // part of the remote directory's name
-	Store         string
-	AllowPrograms bool         // whether the nodes may run the job's grader scripts
-	Offline       bool         // whether the nodes must not download XLA's plugins
-	Devices       string       // as in `carillon node --devices`; Host.Slots sets the number of devices
-	Port          int          // the coordinators' NATS port; raft uses Port+1, and nodes Port+2 and above
-	Env           []string     // names of environment variables to pass on, such as the credentials of the store
-	LogDir        string       // local directory for the logs of the remote processes
-	Note          func(string) // receives messages for the user
+
+	AllowPrograms bool          // whether the nodes may run the job's grader scripts
+	Offline       bool          // whether the nodes must not download XLA's plugins
+	Devices       string        // as in `carillon node --devices`; Host.Slots sets the number of devices
+	Spot          string        // as in `carillon node --spot`
+	Port          int           // the coordinators' NATS port; raft uses Port+1, and nodes Port+2 and above
+	MaxWait       time.Duration // see leader.Config
+	Env           []string      // KEY=value, for the hosts' processes
+	Credentials   []byte        // from s3.Forward, or nil
+
+	LogDir string       // local directory for the logs of the hosts
+	Note   func(string) // receives messages for the user
 
 	// Progress receives how many megabytes of the program have been copied to all hosts together.
 	Progress func(what string, done, total int)
 }
 
-// Cluster is a running cluster.
-type Cluster struct {
-	cfg          Config
-	localDir     string   // local directory with the certificates and the token
-	remoteDir    string   // name of the cluster's directory in each host's $TMPDIR
-	programs     []string // the program's path on each host
-	coordinators []Host
-	processes    []*subprocess.Process
-	hostOf       map[*subprocess.Process]int // index in cfg.Hosts
-}
-
-// stopTimeout is how long the remote processes may take to end.
-const stopTimeout = 30 * time.Second
-
-// These offsets are added to Config.Port. Offset 1 is taken by the coordinators' Raft port.
-const (
-	coordinatorPortOffset = 0
-	nodePortOffset        = 2
+// Errors in the chain of the error of Cluster.Err.
+var (
+	ErrNoQuorum    = errors.New("the coordinators have no majority")
+	ErrUnreachable = errors.New("this machine cannot reach the coordinators")
+	// ErrStoppedEarly means that Stop was called while no coordinator had the job. Its newest checkpoint is as it was.
+	ErrStoppedEarly = errors.New("the job was stopped while it waited for new coordinators")
 )
 
-// Start starts a cluster. If that fails, it removes what it has started.
-func Start(ctx context.Context, cfg Config) (*Cluster, error) {
-	for _, h := range cfg.Hosts {
-		if _, err := cfg.devicesOf(h); err != nil {
-			return nil, err
-		}
-	}
+// Cluster is this machine's handle on a job's cluster. Call Start, then Submit, and at last Remove or Detach. The methods that
+// client.Client also has go to the current coordinators, and are safe for concurrent use.
+type Cluster struct {
+	shared
+	loop   *loop
+	cancel context.CancelFunc // ends the loop
+	done   chan struct{}      // closed when the loop has ended; nil before Start
 
-	// The first three hosts also run coordinators. With fewer hosts, only the first one does.
-	c := &Cluster{cfg: cfg, coordinators: cfg.Hosts[:1], hostOf: map[*subprocess.Process]int{}}
-	if len(cfg.Hosts) >= 3 {
-		c.coordinators = cfg.Hosts[:3]
-	}
-	c.remoteDir = fmt.Sprintf("carillon-%s-%d", cfg.Job, time.Now().UnixNano())
+	connected chan struct{} // closed when a leader has first answered
+	submitted chan struct{} // closed when a leader has first accepted the job, and the hosts have their credentials
+}
 
-	if err := c.setUp(ctx); err != nil {
-		c.Stop()
+// shared is the state that both the loop and the Cluster's methods use.
+type shared struct {
+	mu          sync.Mutex     // guards the fields below
+	client      *client.Client // nil until there are coordinators
+	info        *wire.JobInfo  // nil until Submit
+	isSubmitted bool           // whether the current coordinators have accepted info
+	isStopping  bool           // whether the user has asked to stop the job
+	err         error          // why the loop has ended
+}
+
+func (s *shared) locked(use func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	use()
+}
+
+// Open returns the cluster that an earlier process on this machine has left for the job, or else a new one. It changes no host.
+func Open(cfg Config) (*Cluster, error) {
+	s, err := openState(cfg)
+	if err != nil {
 		return nil, err
+	}
+
+	c := &Cluster{connected: make(chan struct{}), submitted: make(chan struct{})}
+	c.loop = &loop{
+		cfg:         cfg,
+		state:       s,
+		shared:      &c.shared,
+		progress:    &copyProgress{report: cfg.Progress},
+		visits:      make(chan *visit),
+		onConnected: sync.OnceFunc(func() { close(c.connected) }),
+		onSubmitted: sync.OnceFunc(func() { close(c.submitted) }),
+	}
+
+	if s.Instance.Number > 0 {
+		if c.client, err = s.dial(); err != nil {
+			return nil, errors.Join(err, s.lock.Close())
+		}
 	}
 	return c, nil
 }
 
-func (c *Cluster) setUp(ctx context.Context) error {
-	if err := c.makeCertificates(); err != nil {
-		return err
+// Find returns the job's status, if the coordinators of an earlier process answer and have the job. Call it before Start.
+func (c *Cluster) Find(ctx context.Context) (_ api.Status, found bool) {
+	if c.client == nil {
+		return api.Status{}, false
 	}
-	if err := c.install(ctx); err != nil {
-		return err
-	}
-	return c.startAll()
+
+	s, err := c.client.Status(ctx, c.loop.cfg.Job)
+	return s, err == nil
 }
 
-// makeCertificates creates the cluster's authority, the certificates of coordinators and user,
-// and the join token of the nodes.
-func (c *Cluster) makeCertificates() (err error) {
-	if c.localDir, err = os.MkdirTemp("", "carillon-launch-"); err != nil {
-		return err
-	}
-	if err := pki.Init(c.path("ca")); err != nil {
-		return err
-	}
-	a, err := pki.OpenAuthority(c.path("ca"))
-	if err != nil {
-		return err
-	}
-
-	for i := range c.coordinators {
-		name := coordinatorName(i)
-		if err := a.Issue(pki.Name{Role: pki.Coordinator, Name: name}, certLifetime, c.path(name)); err != nil {
-			return err
+// Start begins to keep the cluster running on some hosts, and waits until a leader answers. If hostFile is not "", the hosts
+// come from that file, which is read again every second. The end of ctx ends only the wait.
+func (c *Cluster) Start(ctx context.Context, hosts []Host, hostFile string) (err error) {
+	l := c.loop
+	for _, h := range hosts {
+		if _, err := h.devices(l.cfg.Devices); err != nil {
+			return job.BadInput(err)
 		}
 	}
-	if err := a.Issue(pki.Name{Role: pki.Admin, Name: "launch"}, certLifetime, c.path("user")); err != nil {
+	if l.programs, err = readPrograms(l.cfg.Program, l.cfg.OtherPrograms); err != nil {
 		return err
 	}
 
-	token, err := a.IssueToken(c.addresses(), certLifetime, len(c.cfg.Hosts))
-	if err != nil {
-		return err
-	}
+	l.hostFile = hostFile
+	l.state.Members = withHosts(l.state.Members, hosts, time.Now())
 
-	// Nothing more is signed, so the CA's key is no longer needed.
-	if err := os.RemoveAll(c.path("ca")); err != nil {
-		return err
-	}
-	return durable.WriteFile(c.path("token"), []byte(token), 0o600)
+	running, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	c.cancel = cancel
+	c.done = make(chan struct{})
+	go func() {
+		defer close(c.done)
+		err := l.run(running)
+		c.locked(func() { c.err = err })
+	}()
+
+	return c.await(ctx, c.connected)
 }
 
-// certLifetime is how long the cluster's certificates and its token are valid.
-const certLifetime = 90 * 24 * time.Hour
-
-func coordinatorName(i int) string { return fmt.Sprintf("c%d", i+1) }
-
-func (c *Cluster) path(parts ...string) string {
-	return filepath.Join(append([]string{c.localDir}, parts...)...)
+// Submit waits until a leader has accepted the job. The job is submitted again to any coordinators that replace these.
+func (c *Cluster) Submit(ctx context.Context, info wire.JobInfo) error {
+	c.locked(func() { c.info = &info })
+	return c.await(ctx, c.submitted)
 }
 
-// addresses returns the coordinators' addresses, as host:port.
-func (c *Cluster) addresses() (all []string) {
-	for _, h := range c.coordinators {
-		all = append(all, net.JoinHostPort(h.Addr(), strconv.Itoa(c.cfg.Port)))
-	}
-	return all
-}
-
-// Coordinators returns the coordinators' addresses, separated by commas.
-func (c *Cluster) Coordinators() string { return strings.Join(c.addresses(), ",") }
-
-// Identity returns the user's certificate and key.
-func (c *Cluster) Identity() (*pki.Identity, error) { return pki.Load(pki.FilesIn(c.path("user"))) }
-
-// install copies the program to all hosts, in parallel. It has no deadline, because the uplink may be slow. If a connection dies,
-// the progress stops, and SSH's keepalive ends the copy after half an hour.
-func (c *Cluster) install(ctx context.Context) error {
-	programs, err := readPrograms(c.cfg.Program, c.cfg.OtherPrograms)
-	if err != nil {
-		return err
-	}
-
-	c.programs = make([]string, len(c.cfg.Hosts))
-	errs := make([]error, len(c.cfg.Hosts))
-	progress := &copyProgress{report: c.cfg.Progress}
-
-	var all sync.WaitGroup
-	for i, h := range c.cfg.Hosts {
-		all.Go(func() { c.programs[i], errs[i] = c.cfg.installProgram(ctx, h, programs, progress) })
-	}
-	all.Wait()
-	return errors.Join(errs...)
-}
-
-// startAll starts the coordinators, then the nodes.
-func (c *Cluster) startAll() error {
-	for i, h := range c.coordinators {
-		args := []string{
-			"coordinator",
-			"--name", coordinatorName(i),
-			"--advertise", h.Addr(),
-			"--listen", c.listen(h, coordinatorPortOffset),
-			"--coordinators", c.Coordinators(),
-			"--dir", ownDir,
-			"--store", c.cfg.Store,
-			"--tls", ownDir + "/secrets",
-			"--until-stdin-ends",
-		}
-
-		var secrets []string
-		for _, file := range []string{pki.CAFile, pki.CertFile, pki.KeyFile, pki.IssuerFile, pki.IssuerKeyFile, pki.TokenKeyFile} {
-			secrets = append(secrets, c.path(coordinatorName(i), file))
-		}
-		if err := c.start(i, coordinatorName(i), args, secrets...); err != nil {
-			return err
-		}
-	}
-
-	for i, h := range c.cfg.Hosts {
-		devices, err := c.cfg.devicesOf(h)
-		if err != nil {
-			return err
-		}
-
-		name := fmt.Sprintf("n%d", i+1)
-		args := []string{
-			"node",
-			"--name", name,
-			"--advertise", h.Addr(),
-			"--listen", c.listen(h, nodePortOffset),
-			"--token-file", ownDir + "/secrets/token",
-			"--dir", ownDir,
-			"--devices", devices,
-			"--until-stdin-ends",
-		}
-		if c.cfg.AllowPrograms {
-			args = append(args, "--allow-grader-programs")
-		}
-		if c.cfg.Offline {
-			args = append(args, "--offline")
-		}
-		if err := c.start(i, name, args, c.path("token")); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// devicesOf returns the value of --devices for a host. If the host file sets slots, the value selects that many
-// GPUs or CPU processes: with slots=2, "cuda" becomes "cuda:0,1", and "cpu" becomes "cpu:2".
-func (c Config) devicesOf(h Host) (string, error) {
-	if h.Slots == 0 {
-		return c.Devices, nil
-	}
-
-	switch kind, list, _ := strings.Cut(c.Devices, ":"); kind {
-	case "cuda":
-		if list != "" {
-			given := strings.Split(list, ",")
-			if len(given) < h.Slots {
-				return "", fmt.Errorf("host %s has slots=%d, but the device list %s has fewer GPUs", h.Name, h.Slots, c.Devices)
-			}
-			return "cuda:" + strings.Join(given[:h.Slots], ","), nil
-		}
-
-		numbers := make([]string, h.Slots)
-		for i := range numbers {
-			numbers[i] = strconv.Itoa(i)
-		}
-		return "cuda:" + strings.Join(numbers, ","), nil
-	case "go", "cpu":
-		return fmt.Sprintf("%s:%d", kind, h.Slots), nil
-	}
-	return "", fmt.Errorf("host %s has slots=%d, but the device list %q names no device type; use cuda, cpu or go",
-		h.Name, h.Slots, c.Devices)
-}
-
-// listen returns the listen address of a process. That is on all interfaces, because a cloud translates a machine's public
-// address, which is therefore on none of them. Only a host on loopback stays there.
-func (c *Cluster) listen(h Host, portOffset int) string {
-	host := ""
-	if net.ParseIP(h.Addr()).IsLoopback() {
-		host = h.Addr()
-	}
-	return net.JoinHostPort(host, strconv.Itoa(c.cfg.Port+portOffset))
-}
-
-// ErrNoQuorum means that so many coordinators are lost that the others cannot elect a leader.
-var ErrNoQuorum = errors.New("no majority of the coordinators can be reached")
-
-// ErrUnreachable means that the coordinators were started, but do not answer this machine's requests.
-var ErrUnreachable = errors.New("this machine cannot reach the coordinators")
-
-// Monitor tells Config.Note about each process that exits, until ctx ends. As soon as the coordinators lose their
-// quorum, it returns an error that wraps ErrNoQuorum.
-func (c *Cluster) Monitor(ctx context.Context) error {
-	ended := make(chan *subprocess.Process)
-	for _, p := range c.processes {
-		go func() {
-			select {
-			case <-p.Done():
-			case <-ctx.Done():
-				return
-			}
-
-			select {
-			case ended <- p:
-			case <-ctx.Done():
-			}
-		}()
-	}
-
-	lostCoordinators := 0
-	for {
-		select {
-		case p := <-ended:
-			err := fmt.Errorf("%s has ended: %w (log: %s)", p.Name, p.ExitError(), filepath.Join(c.cfg.LogDir, p.Name+".log"))
-			c.cfg.Note(err.Error())
-			if isCoordinator(p) {
-				lostCoordinators++
-			}
-			hasMajority := 2*(len(c.coordinators)-lostCoordinators) > len(c.coordinators)
-			if !hasMajority {
-				return fmt.Errorf("%w: %w", ErrNoQuorum, err)
-			}
-		case <-ctx.Done():
-			return nil
-		}
+func (c *Cluster) await(ctx context.Context, event <-chan struct{}) error {
+	select {
+	case <-event:
+		return nil
+	case <-c.done:
+		return c.Err()
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
 }
 
-// Stop ends all processes and removes the cluster's files from the hosts.
-func (c *Cluster) Stop() {
-	// The local secrets are removed first, because Slurm may kill this process while it waits for the others to end.
-	os.RemoveAll(c.localDir)
-
-	// The nodes stop first, because they wait for the coordinators' permission to exit.
-	c.stop(func(p *subprocess.Process) bool { return !isCoordinator(p) })
-	c.stop(isCoordinator)
-	c.removeLeftovers()
+// Err returns why the cluster can no longer be kept running, or nil.
+func (c *Cluster) Err() (err error) {
+	c.locked(func() { err = c.err })
+	return err
 }
 
-// isCoordinator reports whether a process is a coordinator.
-func isCoordinator(p *subprocess.Process) bool { return strings.HasPrefix(p.Name, "c") }
+// Client returns the connection to the current coordinators, or nil if there never were any. It is closed when they are replaced.
+func (c *Cluster) Client() (current *client.Client) {
+	c.locked(func() { current = c.client })
+	return current
+}
 
-// stop ends the selected processes, in parallel.
-func (c *Cluster) stop(isSelected func(*subprocess.Process) bool) {
-	var all sync.WaitGroup
-	for _, p := range c.processes {
-		if isSelected(p) {
-			all.Go(func() { p.Stop(stopTimeout) })
+// errReplacing answers a request while the job moves to new coordinators.
+var errReplacing = errors.New("the coordinators are being replaced")
+
+// Status returns the job's status. A job that has ended only to move to new coordinators has none.
+func (c *Cluster) Status(ctx context.Context, id job.ID) (api.Status, error) {
+	c.mu.Lock()
+	current := c.client
+	isSubmitted := c.isSubmitted
+	c.mu.Unlock()
+
+	if !isSubmitted {
+		return api.Status{}, errReplacing
+	}
+	s, err := current.Status(ctx, id)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if errors.Is(err, api.ErrNoJob) || (isHandedOver(s) && !c.isStopping) {
+		return api.Status{}, errReplacing
+	}
+	return s, err
+}
+
+// Stop ends the job, after its last finished step is saved. From now on, no host is started.
+func (c *Cluster) Stop(ctx context.Context, r api.StopRequest) error {
+	c.locked(func() { c.isStopping = true })
+	return c.Client().Stop(ctx, r)
+}
+
+// Metrics returns the metrics that the current coordinators have.
+func (c *Cluster) Metrics(ctx context.Context, id job.ID, after uint64) ([]train.Metrics, error) {
+	return c.Client().Metrics(ctx, id, after)
+}
+
+// Halt ends the loop, and reports whether the job may continue without this process.
+func (c *Cluster) Halt() (mayContinue bool) {
+	if c.done != nil {
+		c.cancel()
+		<-c.done
+	}
+	return c.loop.state.MayHaveJob && !c.loop.cfg.Runner.IsAttached()
+}
+
+// Detach leaves the hosts as they are, so that a later process can attach.
+func (c *Cluster) Detach() {
+	c.Halt()
+	c.loop.awaitVisits()
+
+	if c.client != nil {
+		c.client.Close()
+	}
+	_ = c.loop.state.lock.Close() // The lock ends with the process anyway.
+}
+
+// Remove ends the processes of all hosts, fetches their logs, and removes the cluster's files there and here. It never touches the
+// store. The user is told of each host that cannot be reached.
+func (c *Cluster) Remove(ctx context.Context) {
+	c.Halt()
+	defer c.Detach()
+	l := c.loop
+
+	// The keys here are removed first, because Slurm may kill this process while it waits for the hosts.
+	if err := os.RemoveAll(l.state.dir); err != nil {
+		l.cfg.Note("the cluster's keys remain on this machine: " + err.Error())
+	}
+
+	l.awaitVisits()
+	l.state.Members = only(l.state.Members, func(m *member) bool { return m.Started > 0 })
+	for _, v := range l.carryOutAll(ctx, daemon.Discard) {
+		if v.err != nil && v.member.line != nil {
+			l.cfg.Note(fmt.Sprintf("%v; if it has crashed, keys and training data may remain in its ${TMPDIR:-/tmp}/%s", v.err, v.request.Dir))
 		}
 	}
-	all.Wait()
 }

@@ -1,15 +1,14 @@
-// Package ssh starts a cluster for one job on machines that the user can reach over
-// ssh or with srun, and removes it afterwards.
+// Package ssh keeps a temporary cluster for one job running on hosts that the user can reach over ssh or with srun.
 //
-// The program copies itself to each machine (once for each version), creates a certificate
-// authority for this cluster, and starts a node on each machine and coordinators on the
-// first three (on the first, if there are fewer than three). The caller then submits the job.
-// Each remote process ends when its ssh or srun connection does, and its shell then removes
-// its keys and data from $TMPDIR.
+// One loop (reconcile.go) compares the hosts of the host file with the machines that the leader hears from. It visits each host that
+// differs (visit.go): it copies the program there, and starts or stops the host's daemon (package daemon). The first start is only
+// the loop's first rounds. The keys with which a later process attaches to the cluster stay on this machine (state.go).
 //
 // # Failure
 //
-// The error for an unreachable machine includes its name and ssh's message. A node that exits is reported, and the
-// others continue. When this process ends, even by SIGKILL, all remote processes end too. The job's checkpoints stay
-// in the store, so --resume can continue it.
+// A host that cannot be reached is reported, skipped, and tried again. If the coordinators lose their majority, or are about to
+// (quorum.go), the loop starts new ones, with a new ledger and a new certificate authority, and submits the job again. The new ledger
+// claims the job's HEAD, so the old coordinators can no longer save (cluster/PROTOCOL.md#launch-replaces-its-coordinators).
+//
+// The daemons outlive this process, and remove themselves after the job. Only in a Slurm allocation do they end with this process.
 package ssh

@@ -95,7 +95,7 @@ var ErrNoProgram = errors.New("there is no program for it")
 func (p program) remotePath() string { return "$HOME/.cache/carillon/bin/carillon-" + p.sha256[:16] }
 
 // installProgram copies the program for a host's platform to that host, unless it is there already. It returns
-// the program's remotePath.
+// the program's remotePath. It has no deadline, because the uplink may be slow.
 func (c Config) installProgram(ctx context.Context, h Host, all programs, progress *copyProgress) (string, error) {
 	uname, err := runScript(ctx, c.Runner, h, "uname -sm", nil)
 	if err != nil {
@@ -129,6 +129,9 @@ func (c Config) installProgram(ctx context.Context, h Host, all programs, progre
 
 	script := fmt.Sprintf(`program="%s"; size=%d; %s`, p.remotePath(), info.Size(), oneLine(installScript))
 	_, err = runScript(ctx, c.Runner, h, script, io.TeeReader(f, progress))
+	if sent, seekErr := f.Seek(0, io.SeekCurrent); err != nil && seekErr == nil {
+		progress.add(-sent, -info.Size()) // The next attempt starts again.
+	}
 	return p.remotePath(), err
 }
 
@@ -175,3 +178,6 @@ func (p *copyProgress) add(done, total int64) {
 		p.report("copying the program, in MB", int(p.done/megabyte), int(p.total/megabyte))
 	}
 }
+
+// oneLine joins the lines of a script, because a login shell such as csh refuses a quoted newline.
+func oneLine(script string) string { return strings.ReplaceAll(script, "\n", "; ") }

@@ -39,7 +39,10 @@ func TestAProgramTellsItsPlatform(t *testing.T) {
 }
 
 // greetingHost is a Runner whose login script prints a line. The host has a program with the given hash.
-type greetingHost struct{ sha256 string }
+type greetingHost struct {
+	SSH
+	sha256 string
+}
 
 func (g greetingHost) Command(_ Host, script string) []string {
 	if strings.HasPrefix(script, "uname") {
@@ -50,7 +53,7 @@ func (g greetingHost) Command(_ Host, script string) []string {
 
 func TestAnInstalledProgramIsFoundDespiteALoginScript(t *testing.T) {
 	p := program{platform: "linux/amd64", sha256: strings.Repeat("a", 64)}
-	c := Config{Runner: greetingHost{p.sha256}, Note: func(text string) { t.Errorf("unexpected note: %s", text) }}
+	c := Config{Runner: greetingHost{sha256: p.sha256}, Note: func(text string) { t.Errorf("unexpected note: %s", text) }}
 
 	if path, err := c.installProgram(t.Context(), Host{}, programs{p}, nil); err != nil || path != p.remotePath() {
 		t.Errorf("got %q, %v; want %q", path, err, p.remotePath())
@@ -58,7 +61,10 @@ func TestAnInstalledProgramIsFoundDespiteALoginScript(t *testing.T) {
 }
 
 // brokenLink is a Runner on this machine whose connection ends after a number of bytes.
-type brokenLink struct{ bytes int }
+type brokenLink struct {
+	SSH
+	bytes int
+}
 
 func (l brokenLink) Command(_ Host, script string) []string {
 	return []string{"sh", "-c", fmt.Sprintf(`head -c %d | sh -c "$0"`, l.bytes), script}
@@ -111,6 +117,20 @@ func TestAFailedConnectionDiffersFromAFailedScript(t *testing.T) {
 		_, err := runScript(t.Context(), runner, Host{Name: "a"}, "true", nil)
 		if err == nil || errors.Is(err, ErrConnection) != want || !strings.HasSuffix(err.Error(), "the reason") {
 			t.Errorf("status %s: got %v", status, err)
+		}
+	}
+}
+
+func TestAHostKeyThatSSHRefusesIsExplained(t *testing.T) {
+	for stderr, want := range map[string]string{
+		"@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @\nHost key verification failed.": "ssh-keygen -R",
+		"Host key verification failed.": "accept-new",
+	} {
+		runner := SSH{Program: []string{"sh", "-c", "echo '" + stderr + "' >&2; exit 255"}}
+
+		_, err := runScript(t.Context(), runner, Host{Name: "a"}, "true", nil)
+		if !errors.Is(err, ErrHostKey) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v; want advice with %s", stderr, err, want)
 		}
 	}
 }

@@ -5,14 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
+	"time"
 
 	"al.essio.dev/pkg/shellescape"
-
-	"carillon/internal/subprocess"
 )
 
 // Runner runs commands on hosts.
@@ -20,6 +18,9 @@ type Runner interface {
 	// Command returns a command line that runs a shell script on a host and passes
 	// its standard input to the script.
 	Command(h Host, script string) []string
+
+	// IsAttached reports whether a host's processes must end with the command that has started them.
+	IsAttached() bool
 }
 
 // SSH runs commands over OpenSSH, with the user's own configuration, keys and agent.
@@ -27,18 +28,20 @@ type SSH struct{ Program []string } // ssh and its options
 
 // Command implements Runner. In batch mode, ssh fails instead of asking for a password.
 //
-// The keepalive stops a NAT from dropping a connection that is idle between two checkpoints. It gives up only after half an
-// hour, because a process leaves the cluster when its connection ends.
+// The keepalive ends a dead connection after a minute.
 func (s SSH) Command(h Host, script string) []string {
 	options := []string{
 		"-o", "BatchMode=yes",
 		"-o", "ConnectTimeout=10",
-		"-o", "ServerAliveInterval=30",
-		"-o", "ServerAliveCountMax=60",
+		"-o", "ServerAliveInterval=15",
+		"-o", "ServerAliveCountMax=4",
 		"-T",
 	}
 	return slices.Concat(s.Program, options, []string{h.Name, "sh -c " + shellescape.Quote(script)})
 }
+
+// IsAttached implements Runner.
+func (SSH) IsAttached() bool { return false }
 
 // Srun runs commands inside a Slurm allocation.
 type Srun struct{ Program []string } // srun and its options
@@ -48,6 +51,12 @@ func (s Srun) Command(h Host, script string) []string {
 	options := []string{"--nodes=1", "--ntasks=1", "--overlap", "--kill-on-bad-exit=0", "--nodelist=" + h.Name}
 	return slices.Concat(s.Program, options, []string{"sh", "-c", script})
 }
+
+// IsAttached implements Runner. The processes remain steps of the allocation.
+func (Srun) IsAttached() bool { return true }
+
+// ErrHostKey means that ssh does not trust a host's key.
+var ErrHostKey = errors.New("ssh refuses its host key")
 
 // ErrConnection means that ssh could not reach a host or log in, or that it lost the connection.
 var ErrConnection = errors.New("the SSH connection failed")
@@ -60,15 +69,20 @@ func runScript(ctx context.Context, c Runner, h Host, script string, stdin io.Re
 	command := c.Command(h, script)
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Stdin = stdin
+	cmd.WaitDelay = time.Second // With ControlPersist, ssh leaves a process that keeps the output open.
 
 	out, err := cmd.Output()
-	if err != nil {
+	if err != nil && ctx.Err() != nil {
+		return "", fmt.Errorf("host %s: %w", h.Name, context.Cause(ctx))
+	}
+	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		return "", fmt.Errorf("host %s: %w", h.Name, scriptError(c, err))
 	}
 	return strings.TrimSpace(string(out)), nil
 }
 
-// scriptError adds a failed script's standard error to err. If ssh itself has failed, it replaces err with ErrConnection.
+// scriptError adds a failed script's standard error to err. If ssh itself has failed, it replaces err with ErrConnection
+// or ErrHostKey.
 func scriptError(c Runner, err error) error {
 	exit, ok := errors.AsType[*exec.ExitError](err)
 	if !ok {
@@ -76,17 +90,18 @@ func scriptError(c Runner, err error) error {
 	}
 
 	stderr := strings.TrimSpace(string(exit.Stderr))
-	if _, isSSH := c.(SSH); isSSH && exit.ExitCode() == sshFailureStatus {
-		return fmt.Errorf("%w: %s", ErrConnection, stderr)
-	}
-	return fmt.Errorf("%w: %s", err, stderr)
-}
+	_, isSSH := c.(SSH)
 
-// startScript starts a script on a host. The script ends when this process closes its input.
-func startScript(c Runner, h Host, name, script, log string) (*subprocess.Process, error) {
-	out, err := os.OpenFile(log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
-	if err != nil {
-		return nil, err
+	switch {
+	case strings.HasPrefix(lastLine(stderr), "carillon: "):
+		return errors.New(strings.TrimPrefix(lastLine(stderr), "carillon: "))
+	case !isSSH || exit.ExitCode() != sshFailureStatus:
+		return fmt.Errorf("%w: %s", err, stderr)
+	case strings.Contains(stderr, "HOST IDENTIFICATION HAS CHANGED"):
+		return fmt.Errorf("%w, which has changed; if the address now belongs to a new machine of yours, "+
+			"remove the old key with ssh-keygen -R, and add the new one", ErrHostKey)
+	case strings.Contains(stderr, "Host key verification failed"):
+		return fmt.Errorf("%w, which is unknown; log in there once, or set StrictHostKeyChecking accept-new in ~/.ssh/config", ErrHostKey)
 	}
-	return subprocess.Start(name, c.Command(h, script), nil, out)
+	return fmt.Errorf("%w: %s", ErrConnection, stderr)
 }

@@ -23,6 +23,16 @@ func TestHostFiles(t *testing.T) {
 			"root@fd00::2\n[fd00::3]\nroot@[fd00::4]:2\n", "",
 			[]Host{{Name: "root@fd00::2"}, {Name: "fd00::3"}, {Name: "root@fd00::4", Slots: 2}},
 		},
+		{
+			"head role=coordinator\nalias address=203.0.113.7 ports=40100,40231,40017 role=coordinator,node\n", "",
+			[]Host{
+				{Name: "head", Role: CoordinatorOnly},
+				{Name: "alias", Address: "203.0.113.7", Ports: [3]int{40100, 40231, 40017}, Role: CoordinatorAndNode},
+			},
+		},
+		{"a role=leader", "expected role=coordinator", nil},
+		{"a ports=1,2", "three public ports", nil},
+		{"a address=b:7400", "without a port", nil},
 		{"a:1:2", "is not a host name", nil},
 		{"", "1: no hosts", nil},
 		{"# nothing\n", "no hosts", nil},
@@ -124,14 +134,13 @@ func FuzzHosts(f *testing.F) {
 }
 
 func TestOnlyAHostOnLoopbackListensOnItsAddress(t *testing.T) {
-	c := &Cluster{cfg: Config{Port: 7400}}
 	for name, want := range map[string]string{
 		"gpu1":           ":7402",
 		"203.0.113.7":    ":7402",
 		"root@fd00::2":   ":7402",
 		"root@127.0.0.2": "127.0.0.2:7402",
 	} {
-		if got := c.listen(Host{Name: name}, nodePortOffset); got != want {
+		if got := (Host{Name: name}).listenAddress(7400, nodePort); got != want {
 			t.Errorf("%s listens on %q; want %q", name, got, want)
 		}
 	}

@@ -130,7 +130,7 @@ func SplitAdvertised(address string) (host, port string, err error) {
 	host, port, err = net.SplitHostPort(address)
 	if err != nil {
 		host = strings.TrimSuffix(strings.TrimPrefix(address, "["), "]")
-		if _, notIP := netip.ParseAddr(host); notIP != nil && strings.Contains(host, ":") {
+		if _, err := netip.ParseAddr(host); err != nil && strings.Contains(host, ":") {
 			return "", "", fmt.Errorf("advertised address %q: expected HOST or HOST:PORT", address)
 		}
 		return host, "", nil

@@ -55,6 +55,9 @@ type MachineReply struct {
 	NameTaken bool     `json:"name_taken,omitempty"` // the reason for Refused is that another machine has the same name
 	Drain     bool     `json:"drain,omitempty"`      // the machine must leave
 
+	// JobState is the state of a temporary cluster's only job. It is "" until the job is submitted, and in other clusters.
+	JobState job.State `json:"job_state,omitempty"`
+
 	// These fields are about the job that the heartbeat names.
 	Step     uint64   `json:"step,omitempty"`      // the highest step that a node has finished
 	Alive    []string `json:"alive,omitempty"`     // the names of the machine's nodes that send heartbeats

@@ -34,10 +34,6 @@ var remoteStores = map[string]func(address string) (remoteStore, error){
 	},
 }
 
-// Env names the environment variables with the endpoints and credentials of remote stores.
-// `carillon launch` passes them on to other machines.
-var Env = s3.Env
-
 // parse returns the remote store at an address.
 func parse(address string) (remoteStore, error) {
 	for scheme, parseAddress := range remoteStores {

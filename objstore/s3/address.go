@@ -24,9 +24,8 @@ type Address struct {
 	PerSecond      float64 // limit of requests per second of one process; 0: none
 }
 
-// Env names the environment variables with a bucket's endpoint and credentials.
+// Env names the environment variables that say how to reach a bucket. Forward returns those that are secret.
 var Env = []string{
-	"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN",
 	"AWS_REGION", "AWS_DEFAULT_REGION", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3",
 	"AWS_PROFILE", "AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CA_BUNDLE", "AWS_EC2_METADATA_DISABLED",
 }

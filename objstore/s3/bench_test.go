@@ -24,7 +24,8 @@ import (
 // BenchmarkBesidePlain compares two ways to store and read 256 MiB in a bucket, in turns: as
 // a checkpoint, and with the client library alone. times-plain is the median speed of the
 // checkpoint relative to the library. A checkpoint also hashes each byte twice, writes a
-// manifest and moves HEAD.
+// manifest and moves HEAD. The default server is built without optimization, and so hides some of the
+// difference; s3test.EndpointEnv names another.
 func BenchmarkBesidePlain(b *testing.B) {
 	server := s3test.Start(b, false)
 	p := plain(b, server)

@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -21,7 +20,8 @@ var errNoCredentials = errors.New("no credentials found for the store")
 
 // source is one of the places where credentials can be.
 type source struct {
-	name string
+	name    string
+	isFixed bool // whether nothing on this machine renews the source's credentials
 	credentials.Provider
 }
 
@@ -33,18 +33,29 @@ type chain struct {
 	current credentials.Provider
 	last    credentials.Value // the most recently retrieved credentials
 
-	// isSessionExpired says that the session token in the environment has expired. Nothing can renew that token, so the
-	// other sources are tried first from then on.
-	isSessionExpired atomic.Bool
+	// usesSession says that the current credentials have a session token that this machine cannot renew. skipsSession says
+	// that the store has just refused that token, so the other sources are tried first.
+	usesSession, skipsSession atomic.Bool
+
+	// hasWorked says that the store has accepted a request from this process, or from the one that has forwarded its credentials.
+	hasWorked atomic.Bool
+	// changedAt is when the access key last changed, in Unix nanoseconds.
+	changedAt atomic.Int64
 }
 
 var _ credentials.Provider = (*chain)(nil)
 
 func newChain() *chain {
-	c := &chain{sources: []source{
-		{name: "environment (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY)", Provider: &credentials.EnvAWS{}},
-		{name: "profile " + cmp.Or(os.Getenv("AWS_PROFILE"), "default") + " of ~/.aws", Provider: &credentials.FileAWSCredentials{}},
-	}}
+	c := &chain{}
+	if path := os.Getenv(ForwardedEnv); path != "" {
+		c.sources = append(c.sources, source{name: "credentials from carillon launch", isFixed: true, Provider: forwarded{path: path}})
+		c.hasWorked.Store(true)
+	}
+
+	c.sources = append(c.sources,
+		source{name: "environment (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY)", isFixed: true, Provider: &credentials.EnvAWS{}},
+		source{name: "profile " + cmp.Or(os.Getenv("AWS_PROFILE"), "default") + " of ~/.aws", Provider: &credentials.FileAWSCredentials{}},
+	)
 
 	if hasRole() {
 		role := &credentials.IAM{Client: roleClient(), Endpoint: roleEndpoint()}
@@ -99,23 +110,38 @@ func (c *chain) Retrieve() (credentials.Value, error) {
 // RetrieveWithCredContext implements credentials.Provider. A role's credentials are renewed
 // long before they expire; if that fails, the old ones are used while they are valid.
 func (c *chain) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
-	sources := c.sources
-	if c.isSessionExpired.Load() {
-		sources = slices.Concat(sources[1:], sources[:1]) // The environment is the first source.
-	}
+	defer func(before string) {
+		if before != "" && before != c.last.AccessKeyID {
+			c.changedAt.Store(time.Now().UnixNano())
+		}
+	}(c.last.AccessKeyID)
 
 	var reasons []string
-	for _, s := range sources {
+	hasSkipped := false
+	for _, s := range c.sources {
 		v, err := s.RetrieveWithCredContext(cc)
-		if err == nil && v.AccessKeyID != "" && v.SecretAccessKey != "" {
-			c.current = s.Provider
-			c.last = v
+		if err != nil || v.AccessKeyID == "" || v.SecretAccessKey == "" {
+			reasons = append(reasons, s.name+": "+s.reason(err))
+			continue
+		}
+
+		isSession := s.isFixed && v.SessionToken != ""
+		if isSession && hasSkipped {
+			continue
+		}
+
+		c.current = s.Provider
+		c.last = v
+		c.usesSession.Store(isSession)
+		if !isSession || !c.skipsSession.Load() {
 			return v, nil
 		}
-		reasons = append(reasons, s.name+": "+s.reason(err))
+		hasSkipped = true
 	}
 
 	switch {
+	case hasSkipped: // There is no other source, and the token may have been replaced.
+		return c.last, nil
 	case c.current == nil:
 		return credentials.Value{}, fmt.Errorf("%w: %s", errNoCredentials, strings.Join(reasons, "; "))
 	case time.Now().Before(c.last.Expiration):
@@ -151,24 +177,30 @@ func (c *chain) IsExpired() bool {
 	return c.current.IsExpired()
 }
 
-// reloadCredentials makes the next request read the credentials again, after the store has refused one. Stores differ in how they
-// report a deleted key, so any refusal counts. But only an expired token changes the order of the sources, because a user may have
-// chosen credentials for their narrow permissions.
-func (s *Store) reloadCredentials(r minio.ErrorResponse) {
-	if isExpiredToken(r) && os.Getenv(SessionTokenEnv) != "" {
-		s.sources.isSessionExpired.Store(true)
-	}
+// reloadCredentials reads the credentials again, after the store has refused a request. It reports whether the request may have had
+// other credentials than the next one will. Stores differ in how they report a deleted key, so any refusal counts.
+//
+// Only an expired token changes the order of the sources, because a user may have chosen credentials for their narrow permissions. If
+// the other source is refused too, the order is restored.
+func (s *Store) reloadCredentials(r minio.ErrorResponse) (haveChanged bool) {
+	// Concurrent requests with the old key are refused one after another.
+	const inFlight = 10 * time.Second
+
+	c := s.sources
+	hasExpired := saysExpired(r) || (mayMeanExpired(r) && c.hasWorked.Load())
+	c.skipsSession.Store(c.usesSession.Load() && hasExpired)
+
 	s.credentials.Expire()
+	_, _ = s.credentials.GetWithContext(nil) // The next request reports an error.
+	return time.Since(time.Unix(0, c.changedAt.Load())) < inFlight
 }
 
-// isExpiredToken reports whether r is how AWS or MinIO answers a request with a session token that is no longer valid.
-func isExpiredToken(r minio.ErrorResponse) bool {
-	switch r.Code {
-	case "ExpiredToken", "ExpiredTokenException", "InvalidToken", "InvalidTokenId", "TokenRefreshRequired", minio.InvalidAccessKeyID:
-		return true
-	}
-	return hasNoMessage(r)
+// saysExpired reports whether r says that a session token is no longer valid.
+func saysExpired(r minio.ErrorResponse) bool {
+	return r.Code == "ExpiredToken" || r.Code == "ExpiredTokenException" || r.Code == "TokenRefreshRequired"
 }
 
-// SessionTokenEnv is the environment variable that temporary credentials have besides their keys, as after an SSO login.
-const SessionTokenEnv = "AWS_SESSION_TOKEN"
+// mayMeanExpired reports whether r is how AWS or MinIO can answer an expired session token, but also a mistyped one.
+func mayMeanExpired(r minio.ErrorResponse) bool {
+	return r.Code == "InvalidToken" || r.Code == "InvalidTokenId" || r.Code == minio.InvalidAccessKeyID || hasNoMessage(r)
+}

@@ -195,7 +195,11 @@ func TestARotatedKeyIsRead(t *testing.T) {
 		t.Fatal("the store accepts an unknown key")
 	}
 
+	// The request that meets the rotation is worth a retry.
 	writeKey(s3test.AccessKey)
+	if err := s.Remove(t.Context(), "x"); !errors.Is(err, objstore.ErrTemporary) {
+		t.Errorf("got %v; want a temporary error", err)
+	}
 	mustPut(t, s)
 }
 
@@ -210,7 +214,8 @@ func TestAnExpiredSessionTokenDoesNotHideTheRole(t *testing.T) {
 		usesRole bool
 	}{
 		{"session", http.StatusBadRequest, "ExpiredToken", true},
-		{"session", http.StatusForbidden, "InvalidAccessKeyId", true},
+		{"accepted", http.StatusForbidden, "InvalidAccessKeyId", true},
+		{"mistyped", http.StatusForbidden, "InvalidAccessKeyId", false},
 		{"session", http.StatusForbidden, "AccessDenied", false},
 		{"session", http.StatusBadRequest, "BadDigest", false},
 		{"", http.StatusForbidden, "InvalidAccessKeyId", false},
@@ -224,9 +229,10 @@ func TestAnExpiredSessionTokenDoesNotHideTheRole(t *testing.T) {
 			t.Setenv("AWS_REGION", "us-east-1")
 			t.Setenv("AWS_ACCESS_KEY_ID", "unknown")
 			t.Setenv("AWS_SECRET_ACCESS_KEY", "unknown")
-			t.Setenv(SessionTokenEnv, tt.token)
+			t.Setenv("AWS_SESSION_TOKEN", tt.token)
 
 			s, n := faulty(t, server)
+			s.sources.hasWorked.Store(tt.token == "accepted")
 			n.expect(http.MethodDelete, answers(tt.status, tt.code))
 			if err := s.Remove(t.Context(), "x"); err == nil {
 				t.Fatal("the first request was not refused")
@@ -237,6 +243,36 @@ func TestAnExpiredSessionTokenDoesNotHideTheRole(t *testing.T) {
 				t.Errorf("the second request: %v; want the role to be used: %v", err, tt.usesRole)
 			}
 		})
+	}
+}
+
+func TestForwardedCredentialsCanBeRenewed(t *testing.T) {
+	server := s3test.Start(t, false)
+	path := filepath.Join(t.TempDir(), "credentials")
+	forward := func() {
+		file, _ := Forward()
+		if err := os.WriteFile(path, file, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	t.Setenv("AWS_REGION", "us-east-1")
+	t.Setenv(ForwardedEnv, path)
+	t.Setenv("AWS_ACCESS_KEY_ID", "expired")
+	t.Setenv("AWS_SESSION_TOKEN", "session")
+	forward()
+
+	s, _ := faulty(t, server)
+	if err := s.Remove(t.Context(), "x"); err == nil {
+		t.Fatal("the expired credentials were not refused")
+	}
+
+	t.Setenv("AWS_ACCESS_KEY_ID", s3test.AccessKey)
+	t.Setenv("AWS_SESSION_TOKEN", "")
+	forward()
+	clearCredentials(t)
+	if err := objstore.Retry(s, time.Minute).Remove(t.Context(), "x"); err != nil {
+		t.Errorf("with the new credentials: %v", err)
 	}
 }
 

@@ -27,6 +27,7 @@ var (
 // also invalidates the cached credentials.
 func (s *Store) explain(ctx context.Context, op string, err error) error {
 	if err == nil {
+		s.sources.hasWorked.Store(true)
 		return nil
 	}
 	if ctx.Err() != nil {
@@ -55,16 +56,16 @@ func (s *Store) explain(ctx context.Context, op string, err error) error {
 		// This counts as temporary, because most machines correct their clocks themselves.
 		return fmt.Errorf("%s: %w: the clock of this machine is wrong, it says %s: set it, or start a time service such as chrony",
 			op, objstore.ErrTemporary, time.Now().UTC().Format(time.DateTime+" MST"))
-	case isTemporary(r) && !isExpiredToken(r):
+	case isTemporary(r):
 		return fmt.Errorf("%s: %w: %s", op, objstore.ErrTemporary, describe(r))
 	}
 
-	s.reloadCredentials(r)
+	haveChanged := s.reloadCredentials(r)
 
 	switch {
 	case hasNoMessage(r):
 		return fmt.Errorf("%s: %w: %s answers 400 Bad Request, as it does if a session token has expired", op, objstore.ErrTemporary, s)
-	case isTemporary(r):
+	case saysExpired(r) || haveChanged:
 		return fmt.Errorf("%s: %w: %s", op, objstore.ErrTemporary, describe(r))
 	case r.StatusCode == http.StatusForbidden || r.StatusCode == http.StatusUnauthorized:
 		return errcode.Wrap(errcode.StoreUnavailable, fmt.Errorf("%s: %s refuses these credentials: %s", op, s, describe(r)))
@@ -98,11 +99,11 @@ func hasNoMessage(r minio.ErrorResponse) bool {
 	return r.StatusCode == http.StatusBadRequest && strings.HasPrefix(r.Code, "400")
 }
 
-// isTemporary reports whether the same request may succeed later.
+// isTemporary reports whether the same request may succeed later, with the same credentials.
 func isTemporary(r minio.ErrorResponse) bool {
 	switch r.Code {
 	case "SlowDown", "SlowDownRead", "SlowDownWrite", "RequestTimeout", "Throttling", "ThrottlingException", "RequestLimitExceeded",
-		"RequestThrottled", "InternalError", "ExpiredToken", "ExpiredTokenException", "BadDigest", "XAmzContentChecksumMismatch",
+		"RequestThrottled", "InternalError", "BadDigest", "XAmzContentChecksumMismatch",
 		"IncompleteBody":
 		return true
 	}
@@ -110,8 +111,6 @@ func isTemporary(r minio.ErrorResponse) bool {
 	switch r.StatusCode {
 	case http.StatusRequestTimeout, http.StatusTooManyRequests:
 		return true
-	case http.StatusBadRequest:
-		return hasNoMessage(r)
 	}
 	return r.StatusCode >= http.StatusInternalServerError && r.StatusCode != http.StatusNotImplemented
 }

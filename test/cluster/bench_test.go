@@ -1,13 +1,11 @@
 package cluster
 
 import (
-	"bytes"
 	"encoding/json"
 	"flag"
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -24,20 +22,19 @@ const (
 	benchSteps  = 16
 	warmupSteps = 3 // are not timed
 	saveSteps   = 5
-	faultStep   = 7 // n2 fails after it
+	faultStep   = 7 // a machine fails after it
 )
 
 // wan is a link of 100 Mbit/s with a round trip of 20 ms.
 var wan = link{bytesPerSec: 100e6 / 8, delay: 10 * time.Millisecond}
 
-func startBench(t *testing.T) *chaos {
+func skipWithoutPython(t *testing.T) {
 	if *python == "" {
 		t.Skip("with -python only (make bench SUITE=cluster)")
 	}
-	return createChaos(t, manyPositions, 1)
 }
 
-// A contender is a running job on the machines n1 and n2. c.job ends with it, and c.running["n2"] is the second machine.
+// A contender is a running job on the hosts h1 and h2. r.job ends with it.
 type contender struct {
 	progress func() position
 	result   func() outcome // also ends the job's processes
@@ -58,33 +55,37 @@ type outcome struct {
 type observation struct {
 	position
 	at   time.Time
-	sent int // bytes from n2 to n1 so far
+	sent int // bytes from h2 to h1 so far
 }
 
 func TestBesideDDP(t *testing.T) {
-	c := startBench(t)
-	c.devices = []string{"--devices", backend.CPU}
-	for core, name := range []string{"n1", "n2"} {
-		h := c.hosts[name]
-		h.cgroup, h.cores = "", fmt.Sprint(core)
-		c.hosts[name] = h
+	skipWithoutPython(t)
+	r := newRental(t)
+	for core, name := range names("h1,h2") {
+		h := r.hosts[name]
+		h.cores = fmt.Sprint(core)
+		r.hosts[name] = h
 	}
+	r.switchOn("h1", "h2")
+	r.list("h1", "h2")
 
 	programs := []struct {
 		name  string
 		start func(name string) contender
 	}{
-		{"carillon", c.startCarillon},
-		{"ddp-float32", func(name string) contender { return c.startDDP(name, "float32") }},
-		{"ddp-fp16", func(name string) contender { return c.startDDP(name, "fp16") }},
+		{"carillon", r.startCarillon},
+		{"ddp-float32", func(name string) contender { return r.startDDP(name, "float32") }},
+		{"ddp-fp16", func(name string) contender { return r.startDDP(name, "fp16") }},
 	}
 
 	undisturbed := map[string]string{}
 	for i, l := range []link{{}, wan} {
-		c.setLinks("n1", "n2", l)
+		r.setLinks("h1", "h2", l)
 		for _, p := range programs {
 			name := p.name + "-" + []string{"unlimited", "wan"}[i]
-			steps, result := c.observe(p.start(name), func() {})
+			contender := p.start(name)
+			steps := r.observe(contender, func() {})
+			result := contender.result()
 			undisturbed[p.name] = result.Hash
 
 			first, last := steps[warmupSteps-1], steps[benchSteps-2] // The last step includes the evaluation.
@@ -93,32 +94,42 @@ func TestBesideDDP(t *testing.T) {
 				name, last.at.Sub(first.at).Seconds()/count, float64(last.sent-first.sent)/1e6/count, result.Loss)
 		}
 	}
+	r.setLinks("h1", "h2", link{})
 
-	for _, fault := range []string{"killed", "silent"} {
+	// h1 also has Carillon's coordinator, and torchrun's rendezvous.
+	for _, fault := range []struct{ host, kind string }{{"h2", "killed"}, {"h2", "silent"}, {"h1", "killed"}} {
 		for _, p := range programs[:2] {
-			c.connect("n2", link{})
-			steps, result := c.observe(p.start(p.name+"-"+fault), func() {
-				c.connect("n2", link{cut: fault == "silent"})
-				c.running["n2"].kill()
+			name := p.name + "-" + fault.host + "-" + fault.kind
+			contender := p.start(name)
+			steps := r.observe(contender, func() {
+				r.connect(fault.host, link{cut: fault.kind == "silent"})
+				r.killAll(fault.host)
+				if survivor := r.running["ddp-h2"]; fault.host == "h1" && survivor.alive() {
+					r.job = survivor
+				}
 			})
 
-			next := slices.IndexFunc(steps, func(o observation) bool { return o.Nodes == 1 })
-			t.Logf("%s-%s: the next step after %.1f s; %d steps lost; same hash: %t", p.name, fault,
-				steps[next].at.Sub(steps[faultStep-1].at).Seconds(), len(steps)-benchSteps, result.Hash == undisturbed[p.name])
+			if next := slices.IndexFunc(steps, func(o observation) bool { return o.Nodes == 1 }); next >= 0 {
+				t.Logf("%s: the next step after %.1f s; %d steps lost; same hash: %t", name,
+					steps[next].at.Sub(steps[faultStep-1].at).Seconds(), len(steps)-benchSteps, contender.result().Hash == undisturbed[p.name])
+			} else {
+				t.Logf("%s: the job has ended after step %d: %s", name, steps[len(steps)-1].Step, lastLines(r.job.text(), 1))
+			}
+			r.switchOn(fault.host)
 		}
 	}
 }
 
 // observe follows a job to its end, and calls fault once, after faultStep.
-func (c *chaos) observe(job contender, fault func()) (steps []observation, _ outcome) {
-	n1, n2 := c.hosts["n1"], c.hosts["n2"]
+func (r *rental) observe(job contender, fault func()) (steps []observation) {
+	h1, h2 := r.hosts["h1"], r.hosts["h2"]
 
 	var last position
-	testtool.Poll(c.t, pollInterval, 15*time.Minute, "the job's end", func() bool {
-		hasEnded := c.job.ended(0)
+	testtool.Poll(r.t, pollInterval, 15*time.Minute, "the job's end", func() bool {
+		hasEnded := r.job.ended(0)
 		if now := job.progress(); now != last && now.Step > 0 {
 			last = now
-			steps = append(steps, observation{position: now, at: time.Now(), sent: n1.net.bytesSent(n2, n1)})
+			steps = append(steps, observation{position: now, at: time.Now(), sent: h1.net.bytesSent(h2, h1)})
 			if len(steps) == faultStep {
 				fault()
 			}
@@ -126,67 +137,61 @@ func (c *chaos) observe(job contender, fault func()) (steps []observation, _ out
 		return hasEnded
 	})
 
-	if len(steps) < benchSteps || steps[0].Nodes != 2 {
-		c.t.Fatalf("the steps were %v", steps)
+	if len(steps) < faultStep || steps[0].Nodes != 2 {
+		r.t.Fatalf("the steps were %v", steps)
 	}
-	return steps, job.result()
+	return steps
 }
 
-// startCarillon submits SmolLM2's default LoRA job, shortened to benchSteps. Its result also writes the job for DDP.
-func (c *chaos) startCarillon(name string) contender {
-	c.startNode("n1")
-	c.startNode("n2")
+// startCarillon launches SmolLM2's default LoRA job, shortened to benchSteps. Its result also writes the job for DDP.
+func (r *rental) startCarillon(name string) contender {
+	began := time.Now()
+	r.recipe = []string{
+		"recipes/data/chats.jsonl", "--base", "HuggingFaceTB/SmolLM2-135M-Instruct", "--json", "--name", name, "--out", r.path(name),
+		"--answers=0", "--set=watch=none", fmt.Sprint("--set=eval_steps=", benchSteps), fmt.Sprint("--set=save_steps=", saveSteps),
+	}
+	r.launch(benchSteps)
 
-	var out bytes.Buffer
-	c.job = c.runLocal(name, &out, c.bin, "submit", "recipes/data/chats.jsonl", "--base", "HuggingFaceTB/SmolLM2-135M-Instruct",
-		"--wait", "--json", "--name", name, "--out", c.path(name), "--answers=0", "--set=watch=none", "--set=nodes=2", "--set=min_nodes=1",
-		fmt.Sprint("--set=max_steps=", benchSteps), fmt.Sprint("--set=eval_steps=", benchSteps), fmt.Sprint("--set=save_steps=", saveSteps))
-
+	// A host that was killed keeps the files of an earlier job.
 	progress := func() position {
-		s := c.last()
-		if s.Record == nil || !strings.HasPrefix(string(s.Job), name) {
+		m, at := r.lastStep()
+		if at.Before(began) {
 			return position{}
 		}
-		return position{Step: int(s.Record.Step), Nodes: s.Record.Nodes}
+		return position{Step: int(m.Step), Nodes: m.Nodes}
 	}
 
 	result := func() outcome {
-		c.running["n1"].kill()
-		c.running["n2"].kill()
-
-		var res run.Run
-		if err := json.Unmarshal(out.Bytes(), &res); err != nil {
-			c.t.Fatalf("submit printed %q: %v", out.String(), err)
-		}
-
-		job, err := testtool.Command(c.t, "go", "run", "../bench", "-print-job", res.Dir).Output()
+		res := r.awaitExit(0)
+		job, err := testtool.Command(r.t, "go", "run", "../bench", "-print-job", res.Dir).Output()
 		if err != nil {
-			c.t.Fatal(err)
+			r.t.Fatal(err)
 		}
-		c.write("job.json", string(job))
+		r.write("job.json", string(job))
 
-		return outcome{Loss: *c.metrics(res)[benchSteps-1].EvalLoss, Hash: res.AdapterSHA256}
+		all := r.metrics(res)
+		return outcome{Loss: *all[len(all)-1].EvalLoss, Hash: res.AdapterSHA256}
 	}
 	return contender{progress: progress, result: result}
 }
 
 // startDDP runs the same batches under torchrun. With its default timeouts, a lost machine would cost it 45 s, and a silent one
 // half an hour. A shared TCPStore can give restarted workers stale addresses.
-func (c *chaos) startDDP(name, gradients string) contender {
+func (r *rental) startDDP(name, gradients string) contender {
 	env := []string{"OMP_NUM_THREADS=1", "GLOO_SOCKET_IFNAME=eth0", "HF_HUB_OFFLINE=1", "TORCH_DISABLE_SHARE_RDZV_TCP_STORE=1"}
 
-	for _, machine := range []string{"n1", "n2"} {
-		h := c.hosts[machine]
-		c.running[machine] = h.run(c.t, name+"-"+machine, env, nil, *python, "-B", "-m", "torch.distributed.run",
+	for _, machine := range []string{"h1", "h2"} {
+		h := r.hosts[machine]
+		r.running["ddp-"+machine] = h.run(r.t, name+"-"+machine, env, nil, *python, "-B", "-m", "torch.distributed.run",
 			"--nnodes=1:2", "--max-restarts=3", "--local-addr="+h.ip,
-			"--rdzv-backend=c10d", "--rdzv-id="+name, "--rdzv-endpoint="+c.hosts["n1"].ip,
-			fmt.Sprintf("--rdzv-conf=is_host=%t,last_call_timeout=3,keep_alive_interval=1,keep_alive_max_attempt=3", machine == "n1"),
-			"test/bench/ddp.py", c.path("job.json"), c.path(name), gradients)
+			"--rdzv-backend=c10d", "--rdzv-id="+name, "--rdzv-endpoint="+r.hosts["h1"].ip,
+			fmt.Sprintf("--rdzv-conf=is_host=%t,last_call_timeout=3,keep_alive_interval=1,keep_alive_max_attempt=3", machine == "h1"),
+			"test/bench/ddp.py", r.path("job.json"), r.path(name), gradients)
 	}
-	c.job = c.running["n1"]
+	r.job = r.running["ddp-h1"]
 
 	read := func(file string, v any) error {
-		text, err := os.ReadFile(c.path(name, file))
+		text, err := os.ReadFile(r.path(name, file))
 		if err != nil {
 			return err
 		}
@@ -198,9 +203,9 @@ func (c *chaos) startDDP(name, gradients string) contender {
 		return p
 	}
 	result := func() (o outcome) {
-		c.running["n2"].kill()
+		r.running["ddp-h2"].kill()
 		if err := read("result.json", &o); err != nil {
-			c.t.Fatal(err)
+			r.t.Fatal(err)
 		}
 		return o
 	}
@@ -209,7 +214,8 @@ func (c *chaos) startDDP(name, gradients string) contender {
 
 // The model is tiny, so that the round trips decide, and not the eight nodes' share of the processor.
 func TestBesideTheRing(t *testing.T) {
-	c := startBench(t)
+	skipWithoutPython(t)
+	c := createChaos(t, manyPositions, 1)
 	c.devices = []string{"--devices", backend.Go}
 
 	machines := names("n1,n2,n3,n4,n5,n6,n7,n8")

@@ -199,7 +199,7 @@ max_nodes: 5
 `
 
 // makeRecipe writes the recipe, its data and its base model.
-func (c *chaos) makeRecipe(config string) {
+func (c *cluster) makeRecipe(config string) {
 	be, err := backend.Open(context.Background(), backend.Options{Name: backend.Go})
 	if err != nil {
 		c.t.Fatal(err)
@@ -262,7 +262,7 @@ func total(counts map[string]int) (sum int) {
 
 // compareSteps checks that each step has the state of the undisturbed run, so that each example
 // was used exactly once.
-func (c *chaos) compareSteps(res, alone run.Run) {
+func (c *cluster) compareSteps(res, alone run.Run) {
 	want := map[uint64]string{}
 	for _, m := range c.metrics(alone) {
 		want[m.Step] = m.Digest
@@ -278,7 +278,7 @@ func (c *chaos) compareSteps(res, alone run.Run) {
 	}
 }
 
-func (c *chaos) metrics(res run.Run) []train.Metrics {
+func (c *cluster) metrics(res run.Run) []train.Metrics {
 	all, err := train.ReadMetrics(filepath.Join(res.Dir, run.MetricsFile))
 	if err != nil || len(all) == 0 {
 		c.t.Errorf("%d steps, %v", len(all), err)

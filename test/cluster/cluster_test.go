@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"crypto/rand"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -404,24 +406,24 @@ func (c *cluster) compare(res run.Run, recipe []string) (alone run.Run) {
 }
 
 // trained caches the results of trainAlone, by recipe.
-var trained = map[string]run.Run{}
+var trained sync.Map
 
 // trainAlone trains on one node.
 func (c *cluster) trainAlone(recipe []string) (res run.Run) {
 	c.t.Helper()
 	key := strings.Join(recipe, " ")
-	if res, ok := trained[key]; ok {
-		return res
+	if res, ok := trained.Load(key); ok {
+		return res.(run.Run)
 	}
 
-	out := c.path(fmt.Sprintf("alone%d", len(trained)))
+	out := c.path("alone-" + rand.Text())
 	args := append([]string{"train", "--nodes", "1", "--out", out, "--spot", "off"}, recipe...)
 	text := c.carillon(args...)
 	if err := json.Unmarshal([]byte(text), &res); err != nil {
 		c.t.Fatal(err)
 	}
 
-	trained[key] = res
+	trained.Store(key, res)
 	return res
 }
 

@@ -253,7 +253,7 @@ func cutOneWay(c *chaos, machines []string) func() {
 }
 
 // setLinks changes both directions between two machines.
-func (c *chaos) setLinks(a, b string, l link) {
+func (c *cluster) setLinks(a, b string, l link) {
 	x := c.hosts[a]
 	y := c.hosts[b]
 	x.net.set(x, y, l)

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -39,7 +40,12 @@ const (
 func makeHosts(t *testing.T, names ...string) map[string]host {
 	t.Helper()
 
-	hosts, err := makeNamespaces(t, names)
+	n := newNetwork(t)
+	var hosts map[string]host
+	err := n.connect("", fmt.Sprintf("crl%d", os.Getpid()), here)
+	if err == nil {
+		hosts, err = makeNamespaces(t, n, names)
+	}
 	if err != nil {
 		t.Logf("NO NETWORK NAMESPACES here (%v): using addresses 127.0.0.2 and up instead", err)
 		return loopbackHosts(names)
@@ -49,18 +55,18 @@ func makeHosts(t *testing.T, names ...string) map[string]host {
 	return hosts
 }
 
-func makeNamespaces(t *testing.T, names []string) (map[string]host, error) {
-	n := newNetwork(t)
-	if err := n.connect("", fmt.Sprintf("crl%d", os.Getpid()), here); err != nil {
-		return nil, err
-	}
+// networks counts the networks of this process, so that their namespaces have different names.
+var networks atomic.Int32
+
+func makeNamespaces(t *testing.T, n *network, names []string) (map[string]host, error) {
+	number := networks.Add(1)
 
 	hosts := map[string]host{}
 	for i, name := range names {
 		h := host{
 			name: name,
 			ip:   fmt.Sprintf("%s%d", subnet, i+1),
-			ns:   fmt.Sprintf("carillon%d-%s", os.Getpid(), name),
+			ns:   fmt.Sprintf("carillon%d-%d-%s", os.Getpid(), number, name),
 			net:  n,
 		}
 		h.etcHosts = writeEtcHosts(t, name, names)
@@ -281,12 +287,5 @@ func lastLines(text string, n int) string {
 	return strings.Join(lines[max(0, len(lines)-n):], "\n")
 }
 
-var logDirs = map[string]string{}
-
 // logDir returns the test's log directory, which go test -artifacts keeps.
-func logDir(t *testing.T) string {
-	if logDirs[t.Name()] == "" {
-		logDirs[t.Name()] = t.ArtifactDir()
-	}
-	return logDirs[t.Name()]
-}
+func logDir(t *testing.T) string { return t.ArtifactDir() }

@@ -28,12 +28,13 @@ func setupLaunch(t *testing.T) (c *cluster, recipe []string) {
 	}
 
 	c = &cluster{t: t, dir: t.TempDir(), running: map[string]*process{}}
+	c.env = []string{"XDG_STATE_HOME=" + c.path("keys")}
 	c.buildProgram()
 	return c, []string{"recipes/demo.yaml", "--json", "--set", fmt.Sprintf("max_steps=%d", launchSteps)}
 }
 
-// sshd starts a real sshd and returns the ssh command that connects to it.
-func (c *cluster) sshd() (ssh string) {
+// prepareSSH returns the path of sshd, and creates the keys "host" and "user".
+func (c *cluster) prepareSSH() (program string) {
 	program, err := exec.LookPath("sshd")
 	if err != nil {
 		program = "/usr/sbin/sshd"
@@ -42,17 +43,26 @@ func (c *cluster) sshd() (ssh string) {
 		c.t.Skip("NO sshd HERE: launch over ssh is not tested")
 	}
 
-	for _, key := range []string{"host", "user"} {
-		keygen := testtool.Command(c.t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", c.path(key))
-		if out, err := keygen.CombinedOutput(); err != nil {
-			c.t.Fatalf("%v\n%s", err, out)
-		}
-	}
+	c.makeKey("host")
+	c.makeKey("user")
 
 	// When they run as root, Debian's and conda-forge's sshd each need one of these directories.
 	for _, dir := range []string{"/run/sshd", "/var/empty"} {
 		_ = os.MkdirAll(dir, 0o755)
 	}
+	return program
+}
+
+func (c *cluster) makeKey(name string) {
+	keygen := testtool.Command(c.t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", c.path(name))
+	if out, err := keygen.CombinedOutput(); err != nil {
+		c.t.Fatalf("%v\n%s", err, out)
+	}
+}
+
+// sshd starts a real sshd and returns the ssh command that connects to it.
+func (c *cluster) sshd() (ssh string) {
+	program := c.prepareSSH()
 
 	_, port, _ := net.SplitHostPort(testtool.FreePorts(c.t, 1)[0])
 	c.write("sshd_config",
@@ -121,17 +131,17 @@ func TestLaunchOverSSH_EachCommit(t *testing.T) {
 	}
 }
 
-// The error names a host that cannot be reached.
-func TestLaunchNamesUnreachableHost(t *testing.T) {
+// If no host can be reached, the error names each.
+func TestLaunchNamesUnreachableHosts(t *testing.T) {
 	c, recipe := setupLaunch(t)
 	ssh := c.sshd()
-	c.write("hosts", "127.0.0.2\nno-such-host.invalid\n")
+	c.write("hosts", "no-such-host.invalid\nanother.invalid\n")
 
 	args := []string{"launch", "--hosts", c.path("hosts"), "--ssh", ssh, "--store", c.path("store"), "--out", c.path("out")}
-	cmd := testtool.Command(t, c.bin, append(args, recipe...)...)
+	cmd := c.command(append(args, recipe...)...)
 	cmd.Dir = root
 	out, err := cmd.CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "host no-such-host.invalid") {
+	if err == nil || !strings.Contains(string(out), "host no-such-host.invalid") || !strings.Contains(string(out), "host another.invalid") {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
@@ -162,6 +172,13 @@ func TestLaunchInsideSlurm(t *testing.T) {
 		command := append([]string{"bash", "deploy/slurm/carillon.sbatch"}, recipe...)
 		command = append(command, "--devices", "cpu", "--store", c.path("store"), "--out", c.path("out"), "--set", "save_steps=20")
 		return host{}.run(t, fmt.Sprintf("launch%d", restarts), env, out, command...)
+	}
+
+	detach := c.command(append([]string{"launch", "--detach", "--store", c.path("store"), "--out", c.path("out")}, recipe...)...)
+	detach.Dir = root
+	detach.Env = append(detach.Env, slurm...)
+	if out, err := detach.CombinedOutput(); err == nil || !strings.Contains(string(out), "cannot detach in a Slurm allocation") {
+		t.Errorf("with --detach: %v\n%s", err, out)
 	}
 
 	var first, second bytes.Buffer

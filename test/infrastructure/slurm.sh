@@ -46,7 +46,7 @@ all_idle() { [ "$(sinfo --noheader --partition low --states idle --format %D)" =
 submit() { TMPDIR=$PWD/scratch sbatch --parsable --nodes=3 --output=job.log "$REPO/deploy/slurm/carillon.sbatch" tiny.yaml --out result "$@"; }
 job_is() { scontrol show job "$job" | grep "JobState=$1"; }
 saved_step() { grep -soP '"step":\K\d+' store/tiny/HEAD || echo 0; }
-last_step() { { echo 0; grep -shoP '"step":\K\d+' scratch?/carillon-*/?/coordinator/jobs/*.jsonl || true; } | sort -n | tail -n 1; }
+last_step() { { echo 0; grep -shoP '"step":\K\d+' scratch?/carillon-*/private/coordinator/jobs/*.jsonl || true; } | sort -n | tail -n 1; }
 has_passed() { [ "$(last_step)" -gt "$1" ]; }
 
 check_clean() {

@@ -23,6 +23,7 @@ var fileRules = []struct {
 			"objstore/dir/":          "syncs the file before, and the folder after",
 			"export/":                "syncs all files of an export before it gets its name",
 			"cluster/bundle/host.go": "syncs all files of a bundle before it gets its name",
+			"cluster/daemon/":        "none of its files is used after a crash of the host",
 			"objectives/grader/":     "a temporary file that ends with the process",
 			"model/shared.go":        "checks a hash whenever it opens the file, and writes it again if that is wrong",
 			"model/feature/cache.go": "checks a hash whenever it opens the file, and computes again what is wrong",

@@ -37,6 +37,9 @@ type coordinators struct {
 	heard    time.Time // when the elected coordinator was last seen running
 }
 
+// temporaryMaxWait is the leader.Config.MaxWait of a cluster that is not permanent.
+const temporaryMaxWait = 20 * time.Minute
+
 // electionInterval is the interval at which the coordinators check whether they need a new leader.
 const electionInterval = 300 * time.Millisecond
 
@@ -70,12 +73,18 @@ func (g *coordinators) start(i int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
+	maxWait := temporaryMaxWait
+	if g.permanent {
+		maxWait = 0
+	}
+
 	c.Leader = leader.New(leader.Config{
 		ID:        name,
 		Ledger:    replica{c},
 		Hub:       replica{c},
 		Store:     g.w.bucket.open(c.Process, new(atomic.Bool)),
 		Permanent: g.permanent,
+		MaxWait:   maxWait,
 		StoreAddr: "bucket",
 		OutputDir: filepath.Join(g.dir, name),
 		Kill:      c.kill,

@@ -188,7 +188,7 @@ func TestQueueWaitsForRoomInTheStore(t *testing.T) {
 	})
 }
 
-func TestTemporaryClusterEndsWithTheCause(t *testing.T) {
+func TestTemporaryClusterWaitsAndThenEndsWithTheCause(t *testing.T) {
 	for cause, strike := range map[string]func(w *world, m *machine){
 		"the store is full": func(w *world, _ *machine) { w.bucket.full.Store(1) },
 		"m1 is lost":        func(_ *world, m *machine) { m.losePower() },
@@ -205,12 +205,29 @@ func TestTemporaryClusterEndsWithTheCause(t *testing.T) {
 				machines := w.train(long, 2, "min_nodes: 2\nsave_steps: 5\n", 8)
 				strike(w, machines[0])
 
+				sleep(w.ctx, temporaryMaxWait-time.Minute)
+				if end := w.cluster.end("a"); end != nil {
+					w.errorf("it has ended early, with %+v", end)
+				}
+
 				if end := w.awaitEnd("a", 6*time.Minute); !strings.Contains(end.Error, cause) || end.Step < 5 {
 					w.errorf("it has ended with %+v", end)
 				}
 			})
 		})
 	}
+}
+
+func TestTemporaryClusterContinuesOnAReplacement(t *testing.T) {
+	scenario(t, launched, func(w *world) {
+		w.train(plain, 1, "save_steps: 5\n", 8)[0].losePower()
+		sleep(w.ctx, temporaryMaxWait/2)
+
+		w.addMachines(1)
+		if end := w.awaitEnd("a", temporaryMaxWait); end.Error != "" {
+			w.errorf("it has ended with %+v", end)
+		}
+	})
 }
 
 func TestSecondMachineOfANameIsRefused(t *testing.T) {

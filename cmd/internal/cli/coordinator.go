@@ -19,15 +19,14 @@ import (
 
 // coordinatorFlags are the flags of `carillon coordinator`.
 type coordinatorFlags struct {
-	cert           certFlags
-	name           string
-	listen         string
-	advertise      string
-	join           string
-	dir            string
-	store          string
-	metrics        string
-	untilStdinEnds bool
+	cert      certFlags
+	name      string
+	listen    string
+	advertise string
+	join      string
+	dir       string
+	store     string
+	metrics   string
 }
 
 // Coordinator returns the command `carillon coordinator`, which is also a standalone program.
@@ -64,8 +63,6 @@ coordinators only. Except on loopback a certificate is needed (carillon cluster 
 	flags.StringVar(&f.metrics, "metrics", "", "`host:port` for /metrics, /healthz and /readyz, over plain HTTP (default: none)")
 
 	f.cert.add(cmd)
-	untilStdinEndsFlag(cmd, &f.untilStdinEnds)
-	flags.Lookup("until-stdin-ends").Usage += ", and not on a signal; such a cluster is not permanent"
 	return cmd
 }
 
@@ -78,35 +75,20 @@ func (f coordinatorFlags) run(cmd *cobra.Command) error {
 		return err
 	}
 
-	ctx, leave, stop := notifyLeave(cmd, f.untilStdinEnds)
-	defer stop()
+	ctx, leave := notifyLeave(cmd)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
 	go func() {
-		f.awaitLeave(ctx, leave, cfg.Log)
-		cancel(context.Canceled)
+		select {
+		case reason := <-leave:
+			cfg.Log.Info("leaving", "why", reason)
+			cancel()
+		case <-ctx.Done():
+		}
 	}()
 
 	return f.serve(ctx, cfg)
-}
-
-// awaitLeave blocks until the coordinator should shut down. With --until-stdin-ends, as under `carillon launch`, it
-// ignores signals. Slurm signals all processes of a job at once, and if the coordinators exited then, the nodes would
-// have no leader to complete their last checkpoint.
-func (f coordinatorFlags) awaitLeave(ctx context.Context, leave <-chan string, log *slog.Logger) {
-	for {
-		select {
-		case reason := <-leave:
-			if !f.untilStdinEnds || reason == inputEnded {
-				log.Info("leaving", "why", reason)
-				return
-			}
-			log.Info("staying until standard input ends", "signal", reason)
-		case <-ctx.Done():
-			return
-		}
-	}
 }
 
 // serve opens the store and runs the coordinator.
@@ -166,6 +148,9 @@ func (f coordinatorFlags) config(cmd *cobra.Command) (cfg coordinator.Config, er
 		return cfg, usage(cmd, "--name: %v", err)
 	}
 
+	if _, _, err := wire.SplitAdvertised(f.advertise); err != nil {
+		return cfg, usage(cmd, "--advertise: %v", err)
+	}
 	if cluster.Join, err = wire.HubURLs(f.join); err != nil {
 		return cfg, usage(cmd, "--coordinators: %v", err)
 	}
@@ -175,15 +160,12 @@ func (f coordinatorFlags) config(cmd *cobra.Command) (cfg coordinator.Config, er
 
 	cfg = coordinator.Config{
 		Cluster:   cluster,
+		Permanent: true,
 		Dir:       f.dir,
 		OutputDir: filepath.Join(f.dir, "jobs"),
 		Log:       slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)),
 	}
 
-	cfg.Permanent = !f.untilStdinEnds
-	if f.untilStdinEnds {
-		cfg.Linger = orphanTimeout
-	}
 	if cfg.StoreAddr, err = open.Absolute(f.store); err != nil {
 		return cfg, err
 	}

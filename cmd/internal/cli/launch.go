@@ -3,10 +3,13 @@ package cli
 import (
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"carillon"
+	"carillon/cluster/agent"
+	"carillon/cluster/spot"
 	"carillon/cluster/ssh"
 	"carillon/cluster/wire"
 	"carillon/internal/subprocess"
@@ -25,26 +28,35 @@ func launchCommand() *cobra.Command {
 		Use:   "launch " + recipeArguments,
 		Short: "Trains on several machines, over ssh or in a Slurm allocation",
 		Long: `It copies this program to each
-machine, starts a node on each and coordinators on the first three (on one, if there are
-fewer than three machines), and submits the recipe. When the job has ended it fetches the
-result, and removes everything but the cached program from the machines.
+host, starts a node on each and coordinators on the first three (on one, if there are fewer
+than three hosts), and submits the recipe. When the job has ended it fetches the result. The
+cluster then removes everything but the cached program from the hosts.
 
-The host file has one host per line, in the format of DeepSpeed and MPI. slots=N starts N
-processes of the kind that --devices names:
+The job does not depend on this machine. Close the laptop or the terminal, or pass --detach;
+--resume attaches to the job again, or fetches its result. Ctrl-C and SIGTERM stop the job with a
+checkpoint; --resume continues from it, also on other hosts.
+
+The host file has one host per line, in the format of DeepSpeed and MPI. slots=N selects N of
+the devices that --devices names. role keeps the coordinators on a host that is not preempted.
+address and ports say where the other machines reach a host, if not by its name and at --port:
 
   gpu1 slots=4
   alice@gpu2
+  head role=coordinator
+  rented address=203.0.113.7 ports=40100,40231,40017
 
-ssh must work without a password, and all machines, including this one, must reach the hosts by
-the names in the file. Inside a Slurm allocation no host file is needed: srun starts everything. For
+While launch is attached, it reads the file again: a host that is added or comes back joins, and
+one that is removed leaves. It also replaces coordinators that have lost their majority.
+
+ssh must work without a password, and all machines, including this one, must reach the hosts at
+their addresses. Inside a Slurm allocation no host file is needed: srun starts everything. For
 hosts with another architecture or system than this machine's, pass their program with --program.
-
-The store is a bucket, or a directory that all machines share. Ctrl-C and SIGTERM end the job
-with a checkpoint; --resume continues from it, also on other machines.
+The store is a bucket, or a directory that all machines share.
 
 The result has the same hash as with carillon train. A job uses at most as many nodes as
 it has lanes, by default 4 or 8: raise lanes to use more.`,
 		Example: `  carillon launch recipe.yaml --hosts gpu1,gpu2,gpu3 --store s3://bucket/team
+  carillon launch recipe.yaml --hosts hosts.txt --store s3://bucket/team --detach
   sbatch deploy/slurm/carillon.sbatch recipe.yaml`,
 		Args: oneRecipe,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
@@ -62,7 +74,12 @@ it has lanes, by default 4 or 8: raise lanes to use more.`,
 		"`file` of this version of carillon for hosts of another platform; may be repeated")
 	flags.StringVar(&f.ssh, "ssh", "", "`command` that starts processes on a host (default: ssh, or on Slurm srun)")
 
-	flags.Lookup("resume").Usage += " (default: if Slurm has restarted this job)"
+	flags.BoolVar(&f.hosts.Detach, "detach", false, "return once the job is submitted")
+	flags.DurationVar(&f.hosts.MaxWait, "max-wait", carillon.DefaultMaxWait,
+		"give the job up after this `time` without a step, or without being able to save")
+	spotFlag(cmd, &f.hosts.Spot)
+
+	flags.Lookup("resume").Usage += ", or attach to the running job (default: if Slurm has restarted this job)"
 	f.resume = ssh.Requeued()
 	return cmd
 }
@@ -74,12 +91,8 @@ func (f launchFlags) run(cmd *cobra.Command, arg string) (err error) {
 		return err
 	}
 
-	// Reading a large dataset takes minutes, so report a missing host file first. A file that exists may be a pipe, which
-	// can be read only once.
-	if _, err := os.Stat(f.hosts.List); err != nil && f.hosts.List != "" {
-		if _, err := ssh.ReadHosts(f.hosts.List); err != nil {
-			return err
-		}
+	if err := f.check(cmd); err != nil {
+		return err
 	}
 
 	env, v := f.env(cmd)
@@ -90,4 +103,32 @@ func (f launchFlags) run(cmd *cobra.Command, arg string) (err error) {
 		return err
 	}
 	return f.train(cmd, env, v, p, f.hosts)
+}
+
+// check reports mistakes in the flags at once, because reading a large dataset takes minutes.
+func (f launchFlags) check(cmd *cobra.Command) error {
+	if f.hosts.MaxWait < time.Minute {
+		return usage(cmd, "--max-wait is %v: expected at least 1m", f.hosts.MaxWait)
+	}
+	if _, err := spot.ParseCloud(f.hosts.Spot); err != nil {
+		return usage(cmd, "--spot: %v", err)
+	}
+	if _, err := agent.ParseDevices(f.hosts.Devices); err != nil {
+		return usage(cmd, "--%v", err)
+	}
+
+	// A job that has finished is resumed without hosts.
+	if f.hosts.List == "" && !f.resume && !ssh.InAllocation() {
+		return ssh.ErrNoSlurm
+	}
+
+	// A pipe can be read only once.
+	info, err := os.Stat(f.hosts.List)
+	isPipe := err == nil && !info.Mode().IsRegular()
+	if f.hosts.List == "" || isPipe {
+		return nil
+	}
+
+	_, err = ssh.ReadHosts(f.hosts.List)
+	return err
 }

@@ -19,21 +19,20 @@ import (
 
 // nodeFlags are the flags of `carillon node`.
 type nodeFlags struct {
-	cert           certFlags
-	name           string
-	coordinators   string
-	tokenFile      string
-	cacheSize      string
-	dir            string
-	listen         string
-	advertise      string
-	devices        string
-	spot           string
-	backend        string
-	offline        bool
-	untilStdinEnds bool
-	allowPrograms  bool
-	maxFailing     time.Duration
+	cert          certFlags
+	name          string
+	coordinators  string
+	tokenFile     string
+	cacheSize     string
+	dir           string
+	listen        string
+	advertise     string
+	devices       string
+	spot          string
+	backend       string
+	offline       bool
+	allowPrograms bool
+	maxFailing    time.Duration
 }
 
 // Node returns the command `carillon node`, which is also a standalone program.
@@ -66,7 +65,7 @@ long it takes; a second signal ends it at once.`,
 	flags.StringVar(&f.tokenFile, "token-file", "", "`file` with the join token (or $CARILLON_TOKEN)")
 	f.cert.add(cmd)
 	flags.StringVar(&f.dir, "dir", stateDir(), "directory for the certificate, data and base models")
-	flags.StringVar(&f.cacheSize, "cache-size", "20%",
+	flags.StringVar(&f.cacheSize, "cache-size", agent.DefaultCacheSize,
 		"`size` of the data and base models that --dir keeps between jobs, such as 50GB, or a percentage of its disk; 0 keeps nothing")
 	flags.StringVar(&f.listen, "listen", "",
 		"`host:port` for connections from other nodes; each further device takes the next port (default: port 7402 on all addresses; "+
@@ -82,7 +81,6 @@ long it takes; a second signal ends it at once.`,
 
 	allowProgramsFlag(cmd, &f.allowPrograms, "the cluster's jobs")
 	spotFlag(cmd, &f.spot)
-	untilStdinEndsFlag(cmd, &f.untilStdinEnds)
 	return cmd
 }
 
@@ -92,8 +90,7 @@ func (f nodeFlags) run(cmd *cobra.Command) error {
 		return err
 	}
 
-	ctx, leave, stop := notifyLeave(cmd, f.untilStdinEnds)
-	defer stop()
+	ctx, leave := notifyLeave(cmd)
 	return agent.Run(ctx, cfg, leave)
 }
 

@@ -125,15 +125,16 @@ func describeFlag(f *pflag.Flag) string {
 
 // ownVariables completes a sentence about each of Carillon's own environment variables.
 var ownVariables = map[string]string{
-	"CARILLON_API_KEY":       "is the key that `verify --url` sends to a server",
-	"CARILLON_COORDINATORS":  "is the default of `--coordinators`",
-	"CARILLON_DEVICE_MEMORY": "limits the memory that is used on each device, as in `20GB`",
-	"CARILLON_FAKEGPU_FAILS": "makes a device of the [fake GPU](backends.md#the-fake-gpu) fail",
-	"CARILLON_MAX_ISA":       "limits the instructions of the CPU kernels; `avx2` disables AVX-512",
-	"CARILLON_TLS":           "is the default of `--tls`, the directory with your certificate",
-	"CARILLON_TOKEN":         "is a node's join token",
-	"CARILLON_TRACE":         "names a directory in which each node writes a timeline of its steps",
-	"CARILLON_XLA_FLAGS":     "adds flags for XLA, which [may change the bits](backends.md#determinism)",
+	"CARILLON_API_KEY":               "is the key that `verify --url` sends to a server",
+	"CARILLON_COORDINATORS":          "is the default of `--coordinators`",
+	"CARILLON_DEVICE_MEMORY":         "limits the memory that is used on each device, as in `20GB`",
+	"CARILLON_FAKEGPU_FAILS":         "makes a device of the [fake GPU](backends.md#the-fake-gpu) fail",
+	"CARILLON_FORWARDED_CREDENTIALS": "is set by `launch` on its hosts, and names the file with your credentials for the store",
+	"CARILLON_MAX_ISA":               "limits the instructions of the CPU kernels; `avx2` disables AVX-512",
+	"CARILLON_TLS":                   "is the default of `--tls`, the directory with your certificate",
+	"CARILLON_TOKEN":                 "is a node's join token",
+	"CARILLON_TRACE":                 "names a directory in which each node writes a timeline of its steps",
+	"CARILLON_XLA_FLAGS":             "adds flags for XLA, which [may change the bits](backends.md#determinism)",
 }
 
 func TestReferenceOfVariables(t *testing.T) {

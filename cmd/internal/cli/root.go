@@ -23,9 +23,15 @@ import (
 func Main(program *cobra.Command) {
 	carillon.RunChild()
 
-	ctx, stop := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancelCause(context.Background())
+	stop := func(s os.Signal) {
+		if s == syscall.SIGHUP {
+			cancel(carillon.ErrDetach) // The terminal is gone, which does not stop a job on other machines.
+		}
+		cancel(nil)
+	}
 	exitNow := func(s os.Signal) { os.Exit(128 + int(s.(syscall.Signal))) }
-	subprocess.OnStop(func(os.Signal) { stop() }, exitNow)
+	subprocess.OnStop(stop, exitNow)
 
 	os.Exit(execute(ctx, program, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }

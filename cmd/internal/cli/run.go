@@ -192,6 +192,9 @@ func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, store string) (err 
 	switch {
 	case wantsJSON(cmd):
 		err = json.NewEncoder(w).Encode(r)
+	case r.State == job.Running && hasFlag(cmd, "detach"):
+		_, err = fmt.Fprintf(w, "job %s runs on its hosts; attach to it, or fetch its result, with: %s %s --resume\n",
+			r.Job, sameCommand(cmd), shellescape.Quote(r.Dir))
 	case r.State == job.Running:
 		_, err = fmt.Fprintf(w, "job %s is submitted; see its progress with carillon jobs status %[1]s and carillon jobs logs %[1]s\n",
 			r.Job)
@@ -293,7 +296,7 @@ func againCommand(cmd *cobra.Command, r *carillon.Run, store, suffix string, cha
 // sameCommand returns the current command with only the flags that must be repeated to resume or rerun the job, such as
 // --coordinators. It omits the flags that the run's recipe records, and those that apply only once.
 func sameCommand(cmd *cobra.Command) string {
-	omitted := []string{"set", "name", "resume", "base", "replay", "hold"}
+	omitted := []string{"set", "name", "resume", "base", "replay", "hold", "detach"}
 
 	text := cmd.CommandPath()
 	cmd.Flags().Visit(func(f *pflag.Flag) {

@@ -235,7 +235,7 @@ func TestSignalToAllProcessesSavesALaunch(t *testing.T) {
 		return bytes.Contains(text, []byte("/1000000  loss"))
 	})
 
-	r.signalAll(syscall.SIGTERM, 5) // coordinator and machine, their shells, and the node
+	r.signalAll(syscall.SIGTERM, 4) // the daemon, its shell and their parent, and the node
 	if r.savedStep() == 0 {
 		t.Errorf("no step is saved:\n%s", &r.output)
 	}

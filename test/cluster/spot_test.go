@@ -1,0 +1,336 @@
+package cluster
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"carillon/run"
+)
+
+// This file tests carillon launch from a laptop to hosts that come and go.
+
+// These are parts of what launch prints.
+const (
+	showsAStep   = "/1000000  loss"
+	repeatsSteps = "will be repeated"
+)
+
+func TestLaunchOutlivesItsLaptop(t *testing.T) {
+	r := rent(t, "h1", "h2")
+	outage := 40 * time.Second // longer than any timeout that decides about coordinators
+	if *minio != "" {
+		outage = 5 * time.Minute
+	}
+
+	r.launch(endless, "--set=min_nodes=2")
+	before := r.awaitStepOn(2)
+
+	laptop := r.hosts["laptop"]
+	r.connect("laptop", link{cut: true})
+	for end := time.Now().Add(outage); time.Now().Before(end); {
+		r.awaitStepOn(2)
+	}
+	if err := laptop.net.renumber(laptop, 100); err != nil {
+		t.Fatal(err)
+	}
+	r.connect("laptop", link{})
+	r.awaitSaying("the coordinators answer again")
+
+	after := r.awaitStepOn(2)
+	if r.hasSaid(repeatsSteps) || r.hasSaid("roster 1.2") || strings.Count(r.job.text(), "starting a coordinator") != 1 {
+		t.Error("the outage has disturbed the job")
+	}
+	t.Logf("the laptop was offline for %v; the job went from step %d to step %d in one roster", outage, before, after)
+
+	// The terminal is closed.
+	r.job.signal(syscall.SIGHUP)
+	r.awaitExit(3)
+
+	r.launch(endless, "--set=min_nodes=2")
+	r.awaitExit(1)
+	r.awaitSaying("was already launched")
+
+	r.launch(endless, "--set=min_nodes=2", "--resume")
+	r.awaitSaying("attaching to the job")
+	r.awaitSaying(showsAStep)
+	if r.hasSaid("starting a coordinator") {
+		t.Error("attaching has replaced the coordinator")
+	}
+
+	steps := r.stop()
+	if got := len(r.metrics(run.Run{Dir: r.path("out")})); uint64(got) != steps {
+		t.Errorf("the run has the metrics of %d of %d steps", got, steps)
+	}
+}
+
+func TestADetachedJobCleansUpAndLeavesItsResult(t *testing.T) {
+	const steps = 30
+	r := rent(t, "h1", "h2", "h3")
+	r.list("h1", "h2", "h3 role=coordinator")
+
+	r.launch(steps, "--detach", "--max-wait=1m")
+	r.awaitExit(0)
+	r.job = nil
+
+	r.awaitStepOn(2)
+	r.await("the hosts' cleanup", func() bool { return len(r.leftovers()) == 0 })
+	for _, name := range names("h1,h2,h3") {
+		r.switchOff(name)
+	}
+
+	r.launch(steps, "--resume")
+	if got := len(r.metrics(r.checkResult(steps))); got != steps {
+		t.Errorf("the run has the metrics of %d of %d steps", got, steps)
+	}
+}
+
+func TestLaunchSurvivesTheHostOfItsCoordinator(t *testing.T) {
+	r := rent(t, "h1", "h2")
+	r.launch(endless)
+	r.awaitStepOn(2)
+	r.awaitSaved()
+
+	r.switchOff("h1")
+	began := time.Now()
+	r.awaitStepOn(1)
+	t.Logf("the next step has ended %.0f s after the first of two hosts lost power", time.Since(began).Seconds())
+
+	r.switchOn("h1")
+	r.awaitStepOn(2)
+	r.finish()
+}
+
+// awaitSaved waits until the job is well past its first checkpoint.
+func (r *rental) awaitSaved() {
+	r.await("a checkpoint", func() bool {
+		m, _ := r.lastStep()
+		return m.Step > 50
+	})
+}
+
+// The first host is cut off with its coordinator, and trains on alone. It returns while launch is not there to stop it.
+func TestOldCoordinatorsCannotSave(t *testing.T) {
+	r := rent(t, "h1", "h2")
+	r.launch(endless, "--max-wait=1m")
+	r.awaitStepOn(2)
+	r.awaitSaved()
+
+	r.connect("h1", link{cut: true})
+	r.awaitSaying("roster 2.1")
+	r.job.signal(syscall.SIGHUP)
+	r.awaitExit(3)
+	r.job = nil
+
+	r.connect("h1", link{})
+	r.await("the cleanup of the first host", func() bool {
+		return !slices.ContainsFunc(r.leftovers(), func(what string) bool { return strings.HasPrefix(what, "h1") })
+	})
+
+	r.launch(endless, "--resume")
+	r.awaitSaying("attaching to the job")
+	r.awaitStepOn(2)
+	r.finish()
+}
+
+func TestADepartingCoordinatorLosesNoStep(t *testing.T) {
+	r := rent(t, "h1", "h2")
+	r.recipe = append(r.recipe, fmt.Sprint("--set=save_steps=", endless))
+	r.launch(endless)
+	r.awaitStepOn(2)
+
+	r.notify("h1")
+	r.awaitSaying("starting a coordinator on h2")
+	r.switchOff("h1")
+	r.awaitStepOn(1)
+
+	// The only host is exchanged in the host file.
+	r.switchOn("h3")
+	r.list("h3")
+	r.awaitSaying("starting a coordinator on h3")
+	r.awaitSaying("host h2 has left")
+	r.awaitSaying("roster 3.1")
+
+	if r.hasSaid(repeatsSteps) {
+		t.Error("steps were lost")
+	}
+	r.finish()
+}
+
+func TestEachHostIsReplacedInTurn(t *testing.T) {
+	r := rent(t, "h1", "h2", "h3")
+	r.launch(endless)
+	r.awaitStepOn(3)
+
+	hosts := names("h1,h2,h3")
+	for i, replacement := range names("h4,h5,h6") {
+		if hasNotice := i != 1; hasNotice {
+			r.notify(hosts[i])
+			r.awaitStepOn(2)
+		}
+		r.switchOff(hosts[i])
+		r.awaitStepOn(2)
+
+		hosts[i] = replacement
+		r.switchOn(replacement)
+		r.list(hosts...)
+		r.awaitStepOn(3)
+	}
+	r.finish()
+}
+
+func TestAVanishedHostDoesNotDelayTheEvaluation(t *testing.T) {
+	const steps = 100
+	r := rent(t, "h1", "h2", "h3")
+	r.launch(steps)
+	r.awaitStepOn(3)
+	r.switchOff("h1")
+
+	var lastStepAt time.Time
+	r.await("the export, which the evaluation follows", func() bool {
+		if m, at := r.lastStep(); m.Step == steps && lastStepAt.IsZero() {
+			lastStepAt = at
+		}
+		_, err := os.Stat(r.path("out", "adapter"))
+		return err == nil
+	})
+	if lastStepAt.IsZero() {
+		t.Fatal("the last step was not seen")
+	}
+
+	t.Logf("the evaluation has begun %.1f s after the last step", time.Since(lastStepAt).Seconds())
+	r.checkResult(steps)
+}
+
+func TestAHostWithAnotherKeyIsSkipped(t *testing.T) {
+	r := rent(t, "h1")
+	r.makeKey("stranger")
+	r.boot("h2", "stranger")
+	r.list("h2", "h1")
+
+	r.launch(5)
+	r.checkResult(5)
+	if !r.hasSaid("host h2: ssh refuses its host key, which has changed") {
+		t.Error("launch has not reported the key")
+	}
+	if _, err := os.Stat(r.path("h2", ".cache")); err == nil {
+		t.Error("the stranger has got the program")
+	}
+}
+
+func TestAttachingHandsOverFreshCredentials(t *testing.T) {
+	r := rent(t, "h1", "h2")
+	r.launch(endless)
+	r.awaitStepOn(2)
+
+	r.startStoreWith("rotated")
+	r.awaitSaying("the job cannot save")
+	r.job.signal(syscall.SIGHUP)
+	r.awaitExit(3)
+
+	r.launch(endless, "--resume")
+	r.awaitSaying(showsAStep)
+	if r.hasSaid("starting a coordinator") {
+		t.Error("attaching has replaced the coordinator")
+	}
+	r.finish()
+}
+
+// Hosts are removed, added, preempted, rebooted and cut off at random, and so is the laptop.
+func TestLaunchUnderRandomFaults(t *testing.T) {
+	r := rent(t, "h1", "h2", "h3")
+	duration := time.Duration(max(*minutes, 2) * float64(time.Minute))
+	random := rand.New(rand.NewPCG(*seed, 0))
+
+	r.launch(endless)
+	r.awaitStepOn(3)
+
+	// At most four hosts are used at once, because they share two cores.
+	all := names("h1,h2,h3,h4")
+	listed := names("h1,h2,h3")
+	r.switchOn("h4")
+	repairs := map[string]func(){} // by machine
+
+	reboot := func(name string) func() {
+		return func() {
+			r.switchOff(name)
+			r.switchOn(name)
+		}
+	}
+	faults := []struct {
+		name   string
+		begin  func(name string)
+		repair func(name string) func()
+	}{
+		{"loses power", r.switchOff, reboot},
+		{"gets a notice", r.notify, reboot},
+		{
+			"is cut off", func(name string) { r.connect(name, link{cut: true}) },
+			func(name string) func() { return func() { r.connect(name, link{}) } },
+		},
+	}
+
+	began := time.Now()
+	for time.Since(began) < duration {
+		name := append(slices.Clone(all), "laptop")[random.IntN(len(all)+1)]
+		what := "is repaired"
+
+		switch draw := random.IntN(len(faults) + 1); {
+		case repairs[name] != nil:
+			repairs[name]()
+			delete(repairs, name)
+		case name == "laptop" && draw%2 == 0:
+			what = "crashes"
+			r.job.kill()
+			r.job = nil
+			repairs[name] = func() { r.resumeOnceAHostIsUp(repairs, listed) }
+		case name == "laptop":
+			what = "is cut off"
+			r.connect(name, link{cut: true})
+			repairs[name] = func() { r.connect(name, link{}) }
+		case !slices.Contains(listed, name):
+			what = "is added"
+			listed = append(listed, name)
+		case draw == len(faults) && len(listed) > 1:
+			what = "is removed"
+			listed = slices.DeleteFunc(listed, func(other string) bool { return other == name })
+		default:
+			f := faults[draw%len(faults)]
+			what = f.name
+			f.begin(name)
+			repairs[name] = f.repair(name)
+		}
+
+		r.list(listed...)
+		m, _ := r.lastStep()
+		t.Logf("%3.0f s, step %d: %s %s", time.Since(began).Seconds(), m.Step, name, what)
+
+		next := time.Now().Add(time.Duration(2+random.IntN(16)) * time.Second)
+		r.await("the next fault", func() bool { return time.Now().After(next) })
+	}
+
+	for _, name := range append(all, "laptop") {
+		if repair := repairs[name]; repair != nil {
+			delete(repairs, name)
+			repair()
+		}
+	}
+	r.awaitStepOn(len(listed))
+	r.finish()
+}
+
+// resumeOnceAHostIsUp repairs a listed host, and then attaches again. launch exits if it reaches nothing at its start.
+func (r *rental) resumeOnceAHostIsUp(repairs map[string]func(), listed []string) {
+	if repair := repairs[listed[0]]; repair != nil {
+		repair()
+		delete(repairs, listed[0])
+	}
+
+	r.launch(endless, "--resume")
+	r.awaitSaying(showsAStep)
+}
