@@ -46,15 +46,24 @@ func failAfterMaxWait(v *view) decision {
 		return decision{}
 	}
 
-	why := w.saveError
-	if why == "" {
-		var machines []string
-		for _, m := range v.machines {
-			machines = append(machines, v.whyUnusable(m))
-		}
-		why = cmp.Or(strings.Join(machines, ", "), "there is no machine")
-	}
+	why := cmp.Or(w.saveError, v.describeMachines())
 	return v.fail(fmt.Errorf("the job has waited for %v: %s; step %d is saved", v.maxWait, wire.Shorten(why, maxErrorSize), v.job.SavedStep()))
+}
+
+// describeMachines says how many nodes the machines can run, and what is wrong with each machine.
+func (v *view) describeMachines() string {
+	nodes := 0
+	for _, m := range v.fittingMachines() {
+		if m.isPresent(v.now) && !v.exceedsStartLimit(m) {
+			nodes += m.nodeCount()
+		}
+	}
+
+	parts := []string{fmt.Sprintf("the machines can run %d of %d nodes", nodes, v.needs().MinNodes)}
+	for _, m := range v.machines {
+		parts = append(parts, v.whyUnusable(m))
+	}
+	return strings.Join(parts, ", ")
 }
 
 // whyUnusable says why a machine cannot run the job. If nothing is wrong with the machine, it names its kind.

@@ -24,8 +24,9 @@ import (
 // coordinators runs. A coordinator that was paused has a stale ledger, and may believe that it still leads.
 type coordinators struct {
 	w         *world
-	machine   string // the machine name that all coordinators share in the network
-	permanent bool   // see leader.Config
+	machine   string        // the machine name that all coordinators share in the network
+	permanent bool          // see leader.Config
+	maxWait   time.Duration // likewise
 
 	mu       sync.Mutex // guards the fields below
 	dir      string
@@ -37,14 +38,14 @@ type coordinators struct {
 	heard    time.Time // when the elected coordinator was last seen running
 }
 
-// temporaryMaxWait is the leader.Config.MaxWait of a cluster that is not permanent.
+// temporaryMaxWait is the leader.Config.MaxWait of a cluster that carillon launch has started.
 const temporaryMaxWait = 20 * time.Minute
 
 // electionInterval is the interval at which the coordinators check whether they need a new leader.
 const electionInterval = 300 * time.Millisecond
 
-func (w *world) startCoordinators(machine string, n int, permanent bool) *coordinators {
-	g := &coordinators{w: w, machine: machine, permanent: permanent, dir: w.t.TempDir(), all: make([]*coordinator, n)}
+func (w *world) startCoordinators(machine string, n int, permanent bool, maxWait time.Duration) *coordinators {
+	g := &coordinators{w: w, machine: machine, permanent: permanent, maxWait: maxWait, dir: w.t.TempDir(), all: make([]*coordinator, n)}
 	for i := range n {
 		g.start(i)
 	}
@@ -73,18 +74,13 @@ func (g *coordinators) start(i int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	maxWait := temporaryMaxWait
-	if g.permanent {
-		maxWait = 0
-	}
-
 	c.Leader = leader.New(leader.Config{
 		ID:        name,
 		Ledger:    replica{c},
 		Hub:       replica{c},
 		Store:     g.w.bucket.open(c.Process, new(atomic.Bool)),
 		Permanent: g.permanent,
-		MaxWait:   maxWait,
+		MaxWait:   g.maxWait,
 		StoreAddr: "bucket",
 		OutputDir: filepath.Join(g.dir, name),
 		Kill:      c.kill,

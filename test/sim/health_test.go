@@ -190,13 +190,13 @@ func TestQueueWaitsForRoomInTheStore(t *testing.T) {
 
 func TestTemporaryClusterWaitsAndThenEndsWithTheCause(t *testing.T) {
 	for cause, strike := range map[string]func(w *world, m *machine){
-		"the store is full": func(w *world, _ *machine) { w.bucket.full.Store(1) },
-		"m1 is lost":        func(_ *world, m *machine) { m.losePower() },
+		"the store is full":    func(w *world, _ *machine) { w.bucket.full.Store(1) },
+		"can run 1 of 2 nodes": func(_ *world, m *machine) { m.losePower() },
 		"m1: not enough disk space": func(_ *world, m *machine) {
 			m.diskFull.Store(true)
 			m.node().kill()
 		},
-		"m1 has left":               func(_ *world, m *machine) { m.notice(time.Minute) },
+		"1 of 2 nodes, m2 is":       func(_ *world, m *machine) { m.notice(time.Minute) },
 		"m1 computes wrong results": func(_ *world, m *machine) { m.node().fault.Store(failsItsTest) },
 	} {
 		t.Run(cause, func(t *testing.T) {

@@ -160,7 +160,7 @@ func (w *world) awaitStep(step uint64) {
 func (w *world) trainLocally(name job.ID, r *toyJob, otherKeys string, changes ...func(*machine)) *ledger.End {
 	w.note("train %s on a laptop: %s", name, r.name)
 	laptop := w.newMachine(fmt.Sprintf("laptop%d", w.names.Add(1)), changes...)
-	g := w.startCoordinators(laptop.name, 1, false)
+	g := w.startCoordinators(laptop.name, 1, false, 0)
 	defer g.list()[0].kill()
 
 	ctx, cancel := context.WithCancel(w.ctx)

@@ -91,7 +91,11 @@ func simulate(t *testing.T, s setup, script func(*world)) {
 		w := &world{setup: s, t: t, ctx: ctx, net: nettest.New(s.latency), log: newLog(&text)}
 		w.judge = newJudge(w)
 		w.bucket = newBucket(w)
-		w.cluster = w.startCoordinators("c", 3, !s.temporary)
+		if s.temporary {
+			w.cluster = w.startCoordinators("c", 3, false, temporaryMaxWait)
+		} else {
+			w.cluster = w.startCoordinators("c", 3, true, 0)
+		}
 
 		defer func() {
 			cancel()
