@@ -254,12 +254,20 @@ func TestACandidateKnowsNoLeader(t *testing.T) {
 	addr := raft.ServerAddress(ps[0].Addr)
 	oldLeader := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(ps[1].ID), Addr: []byte(ps[1].Addr)}
 
-	// The heartbeats overlap the start of the election. They end when the voter rejects the old term.
 	const bootstrapTerm = 1
+	heartbeat := &raft.AppendEntriesRequest{RPCHeader: oldLeader, Term: bootstrapTerm}
+
+	// A new voter is a candidate in a pre-vote, and would ignore the handover.
+	testtool.Until(t, "a follower", func() bool {
+		err := l.transport.AppendEntries(id, addr, heartbeat, &raft.AppendEntriesResponse{})
+		return err == nil && l.raft.State() == raft.Follower
+	})
+
+	// The heartbeats overlap the start of the election. They end when the voter rejects the old term.
+	ctx := testtool.Context(t)
 	var heartbeats sync.WaitGroup
 	heartbeats.Go(func() {
-		heartbeat := &raft.AppendEntriesRequest{RPCHeader: oldLeader, Term: bootstrapTerm}
-		for reply := new(raft.AppendEntriesResponse); reply.Term <= bootstrapTerm; {
+		for reply := new(raft.AppendEntriesResponse); reply.Term <= bootstrapTerm && ctx.Err() == nil; {
 			if l.transport.AppendEntries(id, addr, heartbeat, reply) != nil {
 				return
 			}
