@@ -212,11 +212,11 @@ func (t *training) attach(ctx context.Context, s api.Status) error {
 		return err
 	}
 
-	if err := t.begin(ctx); err != nil {
+	if err := t.checkIsSubmittedJob(ctx, s); err != nil {
 		return err
 	}
-	if t.run.Identity != s.Identity {
-		return job.BadInput(fmt.Errorf("the recipe, the base model or the data of job %s has changed since it was submitted", s.Job))
+	if err := t.begin(ctx); err != nil {
+		return err
 	}
 
 	t.inCluster = true
@@ -224,6 +224,36 @@ func (t *training) attach(ctx context.Context, s api.Status) error {
 	t.attached = true
 	t.holder = inputs.Holder{Store: t.store, Job: s.Job}
 	return t.holder.Adopt(ctx)
+}
+
+// checkIsSubmittedJob returns an error unless the plan is that of the job with the status s. It changes neither the run's recipe nor its
+// record. As for a resumed job, the data comes from the store if the plan has not read it.
+func (t *training) checkIsSubmittedJob(ctx context.Context, s api.Status) error {
+	why := "its recipe, its base model or its data has changed"
+
+	if earlier, err := run.Open(t.run.Dir); err == nil && earlier.Identity == s.Identity {
+		submitted, err := recipe.DecodeSpec(earlier.Origin.Spec)
+		if err != nil {
+			return err
+		}
+		if differences := recipe.Differences(t.spec, submitted); len(differences) > 0 {
+			why = summarize(differences)
+		}
+
+		if !t.plan.HasData() {
+			if err := t.loadStoredData(ctx, earlier.DataSHA256); err != nil {
+				return err
+			}
+		}
+	}
+
+	if err := t.identify(ctx); err != nil {
+		return err
+	}
+	if t.run.Identity != s.Identity {
+		return job.BadInput(fmt.Errorf("job %s is not the one that was submitted: %s", s.Job, why))
+	}
+	return nil
 }
 
 // Follow emits the progress of a run that was submitted with NoWait, until its job has ended. It needs neither data nor model.

@@ -167,6 +167,8 @@ func (h Hosts) run(ctx context.Context, mon *monitor, cluster *ssh.Cluster) erro
 			return err
 		}
 		t.env.Note(fmt.Sprintf("attaching to the job, at step %d", live.Step))
+		mon.highestStep = live.Step
+		mon.status.Generation = live.Generation
 	} else {
 		if err := t.beginWithStore(ctx); err != nil {
 			return err

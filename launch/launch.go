@@ -298,17 +298,26 @@ func withEarlierSources(settings, earlier []recipe.Setting) []recipe.Setting {
 // ErrDirInUse is in the chain of Train's error if the output directory contains a different run.
 var ErrDirInUse = errors.New("holds another run")
 
-// begin writes the tokenized data, the recipe and run.json to the output directory. From then on, Train returns a
-// run even if it fails.
-func (t *training) begin(ctx context.Context) (err error) {
+// identify sets the job's identity. It tokenizes the data, unless t has it already.
+func (t *training) identify(ctx context.Context) (err error) {
 	if t.data == nil {
 		if t.data, err = t.writeShard(ctx, t.run.Path(run.DataFile)); err != nil {
 			return err
 		}
 	}
 
+	t.run.Identity = fmt.Sprintf("%x", recipe.Identity(t.spec, t.baseHash, t.data.hash))
+	return nil
+}
+
+// begin writes the tokenized data, the recipe and run.json to the output directory. From then on, Train returns a
+// run even if it fails.
+func (t *training) begin(ctx context.Context) (err error) {
+	if err := t.identify(ctx); err != nil {
+		return err
+	}
+
 	r := t.run
-	r.Identity = fmt.Sprintf("%x", recipe.Identity(t.spec, t.baseHash, t.data.hash))
 	r.TrackingID = t.trackingID()
 	r.DataSHA256 = t.data.hash.String()
 

@@ -191,6 +191,13 @@ func (mon *monitor) stopWithContext(ctx context.Context, detach chan<- struct{})
 
 // requestStop asks the leader to stop the job, and retries until ctx ends. It reports whether the leader accepted.
 func (mon *monitor) requestStop(ctx context.Context, reason string) bool {
+	if mon.mayDetach {
+		notice := time.AfterFunc(noticeDelay, func() {
+			mon.env.Note("THE JOB IS NOT STOPPED YET, because no coordinator answers; if you end this process, the job keeps running")
+		})
+		defer notice.Stop()
+	}
+
 	tick := time.Tick(localInterval)
 	for ctx.Err() == nil {
 		err := mon.client.Stop(ctx, api.StopRequest{Job: mon.run.Job, Reason: reason})
@@ -248,10 +255,14 @@ func (mon *monitor) update(s api.Status) {
 	mon.env.Emit(mon.statusEvent(s))
 }
 
+// repairTime is how long a job may need to save again, after attaching has handed it fresh credentials.
+const repairTime = 15 * time.Second
+
 // noteCannotSave tells the user when the store begins and ends to fail, if two consecutive statuses agree. The errors say how it fails.
 func (mon *monitor) noteCannotSave(s api.Status) {
 	hasChanged := s.CannotSave == mon.status.CannotSave && s.CannotSave != mon.cannotSave
-	if !hasChanged || mon.saveAdvice == "" || s.State.HasEnded() {
+	isBeingRepaired := mon.attached && time.Since(mon.followedSince) < repairTime
+	if !hasChanged || isBeingRepaired || mon.saveAdvice == "" || s.State.HasEnded() {
 		return
 	}
 

@@ -65,15 +65,19 @@ const (
 	Discard Action = "discard"
 )
 
+// DirPrefix begins each Request.Dir.
+const DirPrefix = "carillon-"
+
 // Request is sent to a host as one line of JSON.
 type Request struct {
 	Action   Action   `json:"action"`
 	Dir      string   `json:"dir"` // the name of the daemon's directory in the host's $TMPDIR
 	Instance Instance `json:"instance"`
 
-	// These fields are for Start. The credentials come from s3.Forward, and a daemon that is already running gets them, too.
-	Config      *Config `json:"config,omitempty"`
-	Credentials []byte  `json:"credentials,omitempty"`
+	// Credentials come from s3.Forward. A running daemon gets them with any action, because it may have to save before it can leave.
+	Credentials []byte `json:"credentials,omitempty"`
+
+	Config *Config `json:"config,omitempty"` // only for Start
 }
 
 // Status describes a host's daemon.
@@ -83,6 +87,8 @@ type Status struct {
 	PID      int       `json:"pid"`
 	Time     time.Time `json:"time"`              // the host's clock
 	Leaving  bool      `json:"leaving,omitempty"` // the host has got a preemption notice or a signal
+
+	HasJobEnded bool `json:"has_job_ended,omitempty"`
 
 	// Silence is the time since the daemon has heard from a leader. If HasHeard is false, it never has, and that is its age.
 	Silence  time.Duration `json:"silence"`

@@ -7,9 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
@@ -119,15 +121,22 @@ func (c *control) carryOut(ctx context.Context) (Status, error) {
 // handleRunning applies the request to a running daemon. Its results are those of dir.acquire.
 func (c *control) handleRunning(ctx context.Context, s Status) (*os.File, Status, error) {
 	if s.Instance.Series != c.Instance.Series {
-		return nil, s, fmt.Errorf("another launch runs this job here, perhaps from another machine; to end it, run kill %d on the host", s.PID)
+		return nil, s, fmt.Errorf("a launch from another machine runs this job here; to end it, run kill %d on the host", s.PID)
 	}
 
 	isOutdated := s.Instance.Number < c.Instance.Number
+	if s.Instance == c.Instance && c.Action != Discard {
+		// The daemon may just have ended, and its directory with it.
+		if err := c.writeCredentials(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, s, err
+		}
+	}
+
 	switch {
 	case c.Action == Inspect, s.Instance.Number > c.Instance.Number: // A request may arrive late.
 		return nil, s, nil
 	case c.Action == Start && !isOutdated:
-		return nil, s, c.writeCredentials()
+		return nil, s, nil
 	case c.Action == Stop && !isOutdated:
 		return c.end(ctx, s, stopSignal)
 	case c.Action == Start:
@@ -185,6 +194,7 @@ type settings struct {
 
 // start starts a daemon, and waits until it handles signals.
 func (c *control) start(ctx context.Context, lock *os.File) (Status, error) {
+	c.discardEndedJobs(ctx)
 	if err := c.writePrivateFiles(); err != nil {
 		return Status{}, err
 	}
@@ -229,6 +239,23 @@ func (c *control) start(ctx context.Context, lock *os.File) (Status, error) {
 		wait.Sleep(context.WithoutCancel(ctx), pollInterval, c.exited)
 	}
 	return Status{}, errors.New(cmp.Or(c.dir.status().Failure, "the program has exited at once: "+c.dir.log()))
+}
+
+// discardEndedJobs ends this user's daemons that only wait for their cleanup, because they still hold their ports.
+func (c *control) discardEndedJobs(ctx context.Context) {
+	entries, _ := os.ReadDir(filepath.Dir(string(c.dir))) // Otherwise the new daemon reports the port.
+
+	for _, entry := range entries {
+		other := control{dir: dir(filepath.Join(filepath.Dir(string(c.dir)), entry.Name()))}
+		if !strings.HasPrefix(entry.Name(), DirPrefix) || other.dir == c.dir {
+			continue
+		}
+
+		if s := other.dir.status(); s.HasJobEnded {
+			other.Request = Request{Action: Discard, Instance: s.Instance}
+			_, _ = other.carryOut(ctx) // Likewise.
+		}
+	}
 }
 
 func (c *control) hasExited() bool {

@@ -134,9 +134,9 @@ func TestOnlyALaterInstanceReplacesADaemon(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	again := request(Start, 2)
+	again := request(Inspect, 2)
 	again.Credentials = []byte("fresh")
-	for _, r := range []Request{again, request(Start, 1), request(Discard, 1)} {
+	for _, r := range []Request{request(Start, 2), again, request(Start, 1), request(Discard, 1)} {
 		if s := h.must(r); s.PID != first.PID {
 			t.Errorf("%s of instance %d has replaced the daemon", r.Action, r.Instance.Number)
 		}
@@ -147,7 +147,7 @@ func TestOnlyALaterInstanceReplacesADaemon(t *testing.T) {
 
 	foreign := request(Start, 3)
 	foreign.Instance.Series = "other"
-	if _, err := h.send(foreign); err == nil || !strings.Contains(err.Error(), "another launch") {
+	if _, err := h.send(foreign); err == nil || !strings.Contains(err.Error(), "another machine") {
 		t.Errorf("a launch from another machine: got %v", err)
 	}
 

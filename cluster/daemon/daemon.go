@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -55,6 +56,9 @@ func run(shutdown context.Context, path dir, output io.Writer) error {
 
 	var last Status
 	err := d.run(shutdown)
+	if errors.Is(err, syscall.EADDRINUSE) {
+		err = fmt.Errorf("%w; if another job runs on this host, give this one another port", err)
+	}
 	if err != nil {
 		last.Failure = strings.ReplaceAll(err.Error(), "\n", "; ")
 	}
@@ -160,6 +164,8 @@ func (d *daemon) status(now time.Time) (s Status, whyExpired string) {
 		Leaving:  d.isLeaving,
 		Silence:  d.seen.silence(now),
 		HasHeard: !d.seen.heard.IsZero(),
+
+		HasJobEnded: !d.seen.ended.IsZero(),
 	}
 	return s, d.seen.whyExpired(now, d.MaxWait)
 }

@@ -1,7 +1,6 @@
 package leader
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -46,8 +45,12 @@ func failAfterMaxWait(v *view) decision {
 		return decision{}
 	}
 
-	why := cmp.Or(w.saveError, v.describeMachines())
-	return v.fail(fmt.Errorf("the job has waited for %v: %s; step %d is saved", v.maxWait, wire.Shorten(why, maxErrorSize), v.job.SavedStep()))
+	why := w.saveError
+	if why == "" {
+		why = v.describeMachines()
+	}
+	return v.fail(fmt.Errorf("the job has waited for %v: %s; step %d is saved",
+		v.maxWait, wire.Shorten(why, maxErrorSize), v.job.SavedStep()))
 }
 
 // describeMachines says how many nodes the machines can run, and what is wrong with each machine.

@@ -240,7 +240,8 @@ func (c *Cluster) Remove(ctx context.Context) {
 	l.state.Members = only(l.state.Members, func(m *member) bool { return m.Started > 0 })
 	for _, v := range l.carryOutAll(ctx, daemon.Discard) {
 		if v.err != nil && v.member.line != nil {
-			l.cfg.Note(fmt.Sprintf("%v; if it has crashed, keys and training data may remain in its ${TMPDIR:-/tmp}/%s", v.err, v.request.Dir))
+			l.cfg.Note(fmt.Sprintf("%v; if it has crashed, keys and training data may remain in its ${TMPDIR:-/tmp}/%s",
+				v.err, v.request.Dir))
 		}
 	}
 }

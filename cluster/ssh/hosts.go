@@ -96,8 +96,8 @@ func (h Host) Addr() string {
 }
 
 // ReadHosts reads a host file in the form of DeepSpeed and MPI: one host per line, with an
-// optional slots=N or :N after it, and the keys address, ports and role (see Host). # starts a comment. If path has commas and cannot be opened, it is read as
-// a comma-separated list of hosts.
+// optional slots=N or :N after it, and the keys address, ports and role (see Host). # starts a comment.
+// If path has commas and cannot be opened, it is read as a comma-separated list of hosts.
 func ReadHosts(path string) ([]Host, error) {
 	hosts, err := readHostFile(path)
 	if _, cannotOpen := errors.AsType[*fs.PathError](err); !cannotOpen {
@@ -145,7 +145,7 @@ func parseHosts(r io.Reader) (hosts []Host, err error) {
 
 	n := 1
 	for ; lines.Scan(); n++ {
-		line, _, _ := strings.Cut(lines.Text(), "#")
+		line, _, _ := strings.Cut(strings.TrimPrefix(lines.Text(), "\ufeff"), "#") // Some editors write a byte-order mark.
 		if line = strings.TrimSpace(line); line == "" {
 			continue
 		}

@@ -85,7 +85,8 @@ func (all programs) choose(h Host, uname string) (program, error) {
 	return program{}, fmt.Errorf("host %s is %s, and %w, only for %s", h.Name, platform, ErrNoProgram, english.WordSeries(available, "and"))
 }
 
-// lastLine returns the last line of a script's output. A login script may have printed other lines first.
+// lastLine returns the last line of a script's output. A login script may have printed something first, even without
+// a newline, so the scripts begin with an empty line.
 func lastLine(output string) string { return output[strings.LastIndexByte(output, '\n')+1:] }
 
 // ErrNoProgram means that none of the executables matches a host's operating system and architecture.
@@ -97,7 +98,7 @@ func (p program) remotePath() string { return "$HOME/.cache/carillon/bin/carillo
 // installProgram copies the program for a host's platform to that host, unless it is there already. It returns
 // the program's remotePath. It has no deadline, because the uplink may be slow.
 func (c Config) installProgram(ctx context.Context, h Host, all programs, progress *copyProgress) (string, error) {
-	uname, err := runScript(ctx, c.Runner, h, "uname -sm", nil)
+	uname, err := runScript(ctx, c.Runner, h, "echo; uname -sm", nil)
 	if err != nil {
 		return "", err
 	}
@@ -106,7 +107,7 @@ func (c Config) installProgram(ctx context.Context, h Host, all programs, progre
 		return "", err
 	}
 
-	remoteHash, err := runScript(ctx, c.Runner, h, fmt.Sprintf(`sha256sum "%s" 2>/dev/null | cut -d' ' -f1`, p.remotePath()), nil)
+	remoteHash, err := runScript(ctx, c.Runner, h, fmt.Sprintf(`echo; sha256sum "%s" 2>/dev/null | cut -d' ' -f1`, p.remotePath()), nil)
 	if err != nil {
 		return "", err
 	}

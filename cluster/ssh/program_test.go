@@ -45,7 +45,7 @@ type greetingHost struct {
 }
 
 func (g greetingHost) Command(_ Host, script string) []string {
-	if strings.HasPrefix(script, "uname") {
+	if strings.Contains(script, "uname") {
 		return []string{"echo", "Welcome!\nLinux x86_64"}
 	}
 	return []string{"echo", "Welcome!\n" + g.sha256}

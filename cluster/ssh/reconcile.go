@@ -63,7 +63,7 @@ func (l *loop) run(ctx context.Context) error {
 	for {
 		err := l.round(ctx)
 		if ctx.Err() != nil {
-			return nil
+			return nil //nolint:nilerr // The end of ctx is no failure.
 		}
 		if err != nil {
 			return err
@@ -165,10 +165,28 @@ func (l *loop) rereadHosts() {
 	}
 
 	if slices.Equal(hosts, l.lastHosts) {
-		l.state.Members = withHosts(l.state.Members, hosts, time.Now())
+		l.state.Members = withHosts(l.state.Members, slices.Concat(hosts, l.lastWorkingHosts(hosts)), time.Now())
 	}
 	l.lastHosts = hosts
 	l.fileError = ""
+}
+
+// lastWorkingHosts returns the hosts that must stay although the file lacks them, because none of its own hosts works yet. A script
+// that has failed may have written an error message.
+func (l *loop) lastWorkingHosts(listed []Host) (hosts []Host) {
+	working := only(l.state.Members, func(m *member) bool { return m.line != nil && m.isReachable() && m.isInstalled })
+
+	for _, m := range working {
+		if slices.ContainsFunc(listed, func(h Host) bool { return h.Name == m.Host.Name }) {
+			return nil
+		}
+		hosts = append(hosts, *m.line)
+	}
+
+	if len(hosts) > 0 {
+		l.note("the hosts that were removed stay until one of the host file is ready")
+	}
+	return hosts
 }
 
 // leaderView is what the leader knows.
@@ -365,7 +383,12 @@ func (l *loop) submit(ctx context.Context, leader *leaderView) error {
 	awaitsHosts := slices.ContainsFunc(l.state.Members, isJoining) && time.Since(l.connectedAt) < joinTimeout
 
 	switch {
-	case info == nil || isSubmitted || awaitsHosts:
+	case info == nil || isSubmitted:
+		return nil
+	case awaitsHosts:
+		if time.Since(l.connectedAt) > timeouts.Suspect {
+			l.note("waiting for the hosts to open their devices; the first time, they download XLA")
+		}
 		return nil
 	case leader.job != nil && leader.job.State == job.Stopping:
 		l.note(strings.Join(append([]string{"the job was told to stop, and continues once it has saved"}, leader.job.Errors...), "; "))
@@ -406,7 +429,7 @@ func (l *loop) handOver(ctx context.Context, leader *leaderView) {
 
 	isEnding := willLoseMajority(l.state, leader.hearsCoordinator)
 	isOpen := leader.job != nil && !leader.job.State.HasEnded()
-	if isEnding && isOpen {
+	if isEnding && isOpen && leader.job.State != job.Stopping {
 		l.note("the job saves, and moves to new coordinators, because " + handoverReason)
 		_ = leader.client.Stop(ctx, api.StopRequest{Job: l.cfg.Job, Reason: handoverReason}) // The next round tries again.
 	}
@@ -468,7 +491,8 @@ func (l *loop) form() (isFormed bool, err error) {
 	for _, m := range chosen {
 		names = append(names, m.Host.Name)
 	}
-	l.note(fmt.Sprintf("starting %s on %s", english.PluralWord(len(names), "a coordinator", "coordinators"), english.WordSeries(names, "and")))
+	what := english.PluralWord(len(names), "a coordinator", "coordinators")
+	l.note(fmt.Sprintf("starting %s on %s", what, english.WordSeries(names, "and")))
 	return true, nil
 }
 
@@ -501,9 +525,9 @@ func (l *loop) startVisits(ctx context.Context, leader *leaderView) error {
 			m.visitedAt = now
 			m.backOff(now)
 			l.noteHost(m, err.Error()+"; it is skipped")
-		} else if v != nil {
-			visits = append(visits, v)
+			continue
 		}
+		visits = append(visits, v)
 	}
 	if len(visits) == 0 {
 		return nil
@@ -523,7 +547,7 @@ func (l *loop) startVisits(ctx context.Context, leader *leaderView) error {
 	return nil
 }
 
-// nextVisit returns the visit that a host needs now, or nil.
+// nextVisit returns the visit that a host needs now.
 func (l *loop) nextVisit(ctx context.Context, m *member, leader *leaderView) (*visit, error) {
 	instance := l.state.Instance.Number
 	isCoordinator := l.state.isCoordinator(m) && m.Started == instance
@@ -531,7 +555,7 @@ func (l *loop) nextVisit(ctx context.Context, m *member, leader *leaderView) (*v
 	if !m.isWanted() {
 		isNeeded := isCoordinator && !l.isObsolete && (leader == nil || willLoseMajority(l.state, leader.hearsCoordinator))
 		if isNeeded {
-			return nil, nil
+			return l.newVisit(m, daemon.Inspect), nil
 		}
 
 		// SSH may be blocked, while the host still trains.

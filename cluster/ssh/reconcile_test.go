@@ -32,6 +32,10 @@ func newLoop(t *testing.T, hosts ...Host) *loop {
 func TestOnlyAWholeHostFileChangesTheHosts(t *testing.T) {
 	l := newLoop(t, Host{Name: "a"}, Host{Name: "b"})
 	l.hostFile = filepath.Join(t.TempDir(), "hosts")
+	for _, m := range l.state.Members {
+		m.visitedAt = time.Now()
+		m.isInstalled = true
+	}
 
 	for _, tt := range []struct{ text, want string }{
 		{"", "a b"},
@@ -41,6 +45,10 @@ func TestOnlyAWholeHostFileChangesTheHosts(t *testing.T) {
 		{"c\n", "a b"}, // A script is still writing.
 		{"c\nb\n", "a b"},
 		{"c\nb\n", "c b"},
+		{"None\n", "c b"},
+		{"None\n", "None b"},
+		{"\ufeffb\n", "None b"},
+		{"\ufeffb\n", "b"},
 	} {
 		if err := os.WriteFile(l.hostFile, []byte(tt.text), 0o644); err != nil {
 			t.Fatal(err)

@@ -35,6 +35,7 @@ func (s SSH) Command(h Host, script string) []string {
 		"-o", "ConnectTimeout=10",
 		"-o", "ServerAliveInterval=15",
 		"-o", "ServerAliveCountMax=4",
+		"-o", "RemoteCommand=none", // A configuration that starts tmux would refuse any other command.
 		"-T",
 	}
 	return slices.Concat(s.Program, options, []string{h.Name, "sh -c " + shellescape.Quote(script)})

@@ -42,8 +42,10 @@ func (l *loop) newVisit(m *member, action daemon.Action) *visit {
 		host:   m.Host,
 		request: daemon.Request{
 			Action:   action,
-			Dir:      fmt.Sprintf("carillon-%s-%s", clusterName(l.cfg.Store, l.cfg.Job), m.Machine),
+			Dir:      daemon.DirPrefix + clusterName(l.cfg.Store, l.cfg.Job) + "-" + m.Machine,
 			Instance: l.state.Instance,
+
+			Credentials: l.cfg.Credentials,
 		},
 		log:        filepath.Join(l.cfg.LogDir, m.Machine+".log"),
 		program:    m.Program,
@@ -52,7 +54,7 @@ func (l *loop) newVisit(m *member, action daemon.Action) *visit {
 	}
 }
 
-// startVisit returns a visit that starts a host's daemon, or gives the running one the current credentials.
+// startVisit returns a visit that starts a host's daemon, unless it runs.
 func (l *loop) startVisit(m *member) (*visit, error) {
 	port := l.state.Port
 	cfg := &daemon.Config{
@@ -103,7 +105,6 @@ func (l *loop) startVisit(m *member) (*visit, error) {
 
 	v := l.newVisit(m, daemon.Start)
 	v.request.Config = cfg
-	v.request.Credentials = l.cfg.Credentials
 	return v, nil
 }
 

@@ -48,3 +48,19 @@ func OnStop(stop func(os.Signal), force func(os.Signal)) {
 // SurviveClosedOutput lets the process continue if nobody reads its output any more, as when an ssh
 // connection without a terminal breaks. Otherwise its next write would kill it with SIGPIPE.
 func SurviveClosedOutput() { signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) }
+
+// OnHangup calls do when the terminal closes, also after another signal. Under nohup it never does.
+func OnHangup(do func()) {
+	if hangupIgnored {
+		return
+	}
+
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGHUP)
+
+	// The goroutine may run until the process exits.
+	go func() {
+		<-signals
+		do()
+	}()
+}

@@ -110,8 +110,9 @@ func TestBesideDDP(t *testing.T) {
 			})
 
 			if next := slices.IndexFunc(steps, func(o observation) bool { return o.Nodes == 1 }); next >= 0 {
+				isSame := contender.result().Hash == undisturbed[p.name]
 				t.Logf("%s: the next step after %.1f s; %d steps lost; same hash: %t", name,
-					steps[next].at.Sub(steps[faultStep-1].at).Seconds(), len(steps)-benchSteps, contender.result().Hash == undisturbed[p.name])
+					steps[next].at.Sub(steps[faultStep-1].at).Seconds(), len(steps)-benchSteps, isSame)
 			} else {
 				t.Logf("%s: the job has ended after step %d: %s", name, steps[len(steps)-1].Step, lastLines(r.job.text(), 1))
 			}

@@ -106,7 +106,8 @@ func (r *rental) startStoreWith(key string) {
 			"posix", r.path("bucket"))
 	} else {
 		env := []string{"MINIO_ROOT_USER=" + key, "MINIO_ROOT_PASSWORD=" + s3test.SecretKey, "MINIO_UPDATE=off", "MINIO_BROWSER=off"}
-		r.running["s3"] = h.run(r.t, "s3", env, nil, *minio, "server", r.path("bucket"), "--address", address, "--certs-dir", r.path("certs"))
+		r.running["s3"] = h.run(r.t, "s3", env, nil, *minio, "server", r.path("bucket"), "--address", address,
+			"--certs-dir", r.path("certs"))
 	}
 
 	r.store = "s3://team/jobs?endpoint=http://" + address

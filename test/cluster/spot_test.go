@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -56,6 +57,13 @@ func TestLaunchOutlivesItsLaptop(t *testing.T) {
 	r.awaitExit(1)
 	r.awaitSaying("was already launched")
 
+	recipe := r.readRecipe()
+	r.launch(endless, "--set=min_nodes=2", "--resume", "--lr=0.5")
+	r.awaitExit(1)
+	if !r.hasSaid("learning_rate is 0.5 here") || r.readRecipe() != recipe {
+		t.Error("a refused command has not named the key, or has changed the run's recipe")
+	}
+
 	r.launch(endless, "--set=min_nodes=2", "--resume")
 	r.awaitSaying("attaching to the job")
 	r.awaitSaying(showsAStep)
@@ -66,6 +74,39 @@ func TestLaunchOutlivesItsLaptop(t *testing.T) {
 	steps := r.stop()
 	if got := len(r.metrics(run.Run{Dir: r.path("out")})); uint64(got) != steps {
 		t.Errorf("the run has the metrics of %d of %d steps", got, steps)
+	}
+}
+
+func (r *rental) readRecipe() string {
+	files, _ := filepath.Glob(r.path("out", "*.yaml"))
+	if len(files) != 1 {
+		r.t.Fatalf("the run has the recipes %v", files)
+	}
+
+	text, err := os.ReadFile(files[0])
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return string(text)
+}
+
+// The cluster of the first job still waits for its cleanup, and holds the ports.
+func TestTheNextJobNeedNotWaitForTheCleanup(t *testing.T) {
+	r := rent(t, "h1")
+	r.launch(3, "--detach", "--name=first", "--out", r.path("first"))
+	r.awaitExit(0)
+	r.job = nil
+
+	r.await("the end of the first job", func() bool {
+		files, _ := filepath.Glob(r.path("h1", "tmp", "*", "status"))
+		text, _ := os.ReadFile(files[0])
+		return strings.Contains(string(text), "has_job_ended")
+	})
+
+	r.launch(5)
+	r.awaitExit(0)
+	if left := r.leftovers(); len(left) > 0 {
+		t.Errorf("left behind: %v", left)
 	}
 }
 
@@ -90,7 +131,7 @@ func TestADetachedJobCleansUpAndLeavesItsResult(t *testing.T) {
 	}
 }
 
-func TestLaunchSurvivesTheHostOfItsCoordinator(t *testing.T) {
+func TestLaunchSurvivesTheHostOfItsCoordinator_EachCommit(t *testing.T) {
 	r := rent(t, "h1", "h2")
 	r.launch(endless)
 	r.awaitStepOn(2)
@@ -230,13 +271,27 @@ func TestAttachingHandsOverFreshCredentials(t *testing.T) {
 
 	r.startStoreWith("rotated")
 	r.awaitSaying("the job cannot save")
+
+	// Ctrl-C waits for a checkpoint, so the user closes the terminal. Then the coordinator's host gets a notice.
+	r.job.signal(syscall.SIGINT)
+	r.awaitSaying("stopping")
 	r.job.signal(syscall.SIGHUP)
 	r.awaitExit(3)
+	r.job = nil
+
+	unsaved, _ := r.lastStep()
+	r.notify("h1")
+	r.await("that h1 is leaving", func() bool {
+		logs, _ := filepath.Glob(r.path("h1", "tmp", "*", "log"))
+		text, _ := os.ReadFile(logs[0])
+		return strings.Contains(string(text), "msg=leaving")
+	})
 
 	r.launch(endless, "--resume")
+	r.awaitSaying("starting a coordinator on h2")
 	r.awaitSaying(showsAStep)
-	if r.hasSaid("starting a coordinator") {
-		t.Error("attaching has replaced the coordinator")
+	if step := r.awaitStepOn(1); step <= unsaved.Step || r.hasSaid(repeatsSteps) {
+		t.Errorf("the job was at step %d, and is now at step %d", unsaved.Step, step)
 	}
 	r.finish()
 }

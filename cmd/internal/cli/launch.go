@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"context"
+	"errors"
 	"os"
 	"strings"
 	"time"
@@ -94,6 +96,14 @@ func (f launchFlags) run(cmd *cobra.Command, arg string) (err error) {
 	if err := f.check(cmd); err != nil {
 		return err
 	}
+
+	// After Ctrl-C, a job that cannot save would keep this process, and thus its locks, without a terminal to end it.
+	subprocess.OnHangup(func() {
+		isStopping := cmd.Context().Err() != nil && !errors.Is(context.Cause(cmd.Context()), carillon.ErrDetach)
+		if isStopping && !ssh.InAllocation() {
+			os.Exit(stoppedStatus)
+		}
+	})
 
 	env, v := f.env(cmd)
 	defer v.end()
