@@ -72,9 +72,13 @@ func (c Cluster) train(ctx context.Context, t *training) error {
 	}
 
 	mon := &monitor{training: t, client: c.Client, interval: remoteInterval, keepRunning: c.KeepRunning}
-	err := mon.followAndCollect(ctx, mon.saveMetrics)
+	collected, err := mon.followAndCollect(ctx)
 	t.inCluster = !mon.status.State.HasEnded()
 	if err != nil {
+		return err
+	}
+
+	if err := mon.saveMetrics(context.WithoutCancel(ctx), collected); err != nil {
 		return err
 	}
 	return mon.export(ctx)

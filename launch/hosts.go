@@ -23,6 +23,7 @@ import (
 	"carillon/objstore/s3"
 	"carillon/plan/memory"
 	"carillon/run"
+	"carillon/train"
 )
 
 // Hosts starts a temporary cluster for one job, over ssh or in a Slurm allocation. The recipe's store must be a bucket, or a
@@ -109,14 +110,15 @@ func (h Hosts) train(ctx context.Context, t *training) error {
 		client:         cluster,
 		interval:       remoteInterval,
 		waitsForLeader: true,
-		mayDetach:      !cfg.Runner.IsAttached(),
+		mayDetach:      !cfg.Runner.NeedsForeground(),
 		supervise:      func(api.Status) error { return cluster.Err() },
 		saveAdvice: fmt.Sprintf("the job cannot save, and is kept for %v; if credentials have expired, "+
 			"renew yours, close this terminal, and resume the job from another, which hands them to the hosts", cfg.MaxWait),
 	}
 	err = h.run(ctx, mon, cluster)
 
-	isOver := mon.status.State.HasEnded() || errors.Is(err, ssh.ErrStoppedEarly) || errors.Is(err, ssh.ErrNoQuorum)
+	lacksCoordinators := errors.Is(err, ssh.ErrStoppedEarly) || errors.Is(err, ssh.ErrNoQuorum)
+	isOver := mon.status.State.HasEnded() || lacksCoordinators
 	t.inCluster = cluster.Halt() && !isOver
 	if t.inCluster {
 		cluster.Detach()
@@ -126,7 +128,16 @@ func (h Hosts) train(ctx context.Context, t *training) error {
 	// A host that has vanished takes long to give up, so the export does not wait for that.
 	t.background.Go(func() { cluster.Remove(context.WithoutCancel(ctx)) })
 
-	if errors.Is(err, ssh.ErrStoppedEarly) {
+	// Old coordinators may be cut off but alive. No new ones will claim HEAD now, so this process does, to keep them from saving.
+	isAbandoned := errors.Is(err, ErrStillRunning)
+	if lacksCoordinators || isAbandoned {
+		claimant := checkpoint.Head{Ledger: cluster.NextLedgerID()}
+		if _, err := checkpoint.Claim(context.WithoutCancel(ctx), t.store, t.run.Job, claimant); err != nil {
+			t.env.Note("if old coordinators return, they may continue the job: " + err.Error())
+		}
+	}
+
+	if errors.Is(err, ssh.ErrStoppedEarly) || isAbandoned {
 		t.run.State = job.Stopped
 		t.run.Steps = max(t.resumedStep, mon.status.SavedStep)
 		return nil
@@ -176,7 +187,8 @@ func (h Hosts) run(ctx context.Context, mon *monitor, cluster *ssh.Cluster) erro
 
 		// A job that has finished needs no hosts, which the user may have given back.
 		if m, isFinished := t.finishedCheckpoint(ctx); isFinished {
-			return mon.takeFinished(ctx, m, live)
+			mon.startReporting(ctx)
+			return mon.takeFinished(ctx, m, live, nil)
 		}
 
 		t.noteEarlierFailure(ctx)
@@ -209,22 +221,33 @@ func (h Hosts) run(ctx context.Context, mon *monitor, cluster *ssh.Cluster) erro
 	if h.Detach {
 		return nil
 	}
-	return mon.followAndCollect(ctx, mon.saveMetricsWithHistory)
+
+	collected, err := mon.followAndCollect(ctx)
+	switch {
+	case errors.Is(err, ssh.ErrEnded):
+		return mon.takeStoredOutcome(ctx, collected)
+	case errors.Is(err, ErrStillRunning):
+		cluster.AwaitReplacement()
+		return err
+	case err != nil:
+		return err
+	}
+	return mon.saveMetricsWithHistory(context.WithoutCancel(ctx), collected)
 }
 
 // takeFinished records the outcome of a job whose last checkpoint is m. live is its status, if its cluster is still there.
-func (mon *monitor) takeFinished(ctx context.Context, m checkpoint.Manifest, live api.Status) error {
+func (mon *monitor) takeFinished(ctx context.Context, m checkpoint.Manifest, live api.Status, collected []train.Metrics) error {
 	mon.status = live
 	mon.status.State = job.Finished
 	mon.status.End = &ledger.End{Step: m.Step}
 	mon.status.Mixed = m.Mixed
 
-	mon.startReporting(ctx)
-	if err := mon.saveMetricsWithHistory(ctx, nil); err != nil {
+	if err := mon.saveMetricsWithHistory(ctx, collected); err != nil {
 		return err
 	}
 
-	// This process has not seen the job run, so the run's time is that of its steps.
+	// This process has not seen the job end, so the run's time is that of its steps.
+	mon.startTime = time.Now()
 	steps, err := mon.run.Curve()
 	for _, step := range steps {
 		mon.startTime = mon.startTime.Add(-time.Duration(step.Seconds * float64(time.Second)))
@@ -235,13 +258,45 @@ func (mon *monitor) takeFinished(ctx context.Context, m checkpoint.Manifest, liv
 
 // noteEarlierFailure tells the user why the job has ended, if it failed while no process was attached.
 func (t *training) noteEarlierFailure(ctx context.Context) {
-	why, err := history.Failure(ctx, t.store, t.run.Job, t.run.Identity)
+	var err error
+	t.earlierFailure, err = history.LastFailure(ctx, t.store, t.run.Job, t.run.Identity)
+
 	switch {
 	case err != nil:
 		t.env.Note("cannot read whether the job has failed before: " + err.Error())
-	case why != "":
-		t.env.Note("the job has failed before, and is tried again: " + why)
+	case t.earlierFailure.Error != "":
+		t.env.Note("the job has failed before, and is tried again: " + t.earlierFailure.Error)
 	}
+}
+
+// newFailure returns the error with which the job has failed since this process began, according to the store, or "".
+func (t *training) newFailure(ctx context.Context) string {
+	failure, err := history.LastFailure(ctx, t.store, t.run.Job, t.run.Identity)
+	if err != nil || failure == t.earlierFailure {
+		return ""
+	}
+	return failure.Error
+}
+
+// hasEnded reports whether the store shows that the job has finished or failed.
+func (t *training) hasEnded(ctx context.Context) bool {
+	_, isFinished := t.finishedCheckpoint(ctx)
+	return isFinished || t.newFailure(ctx) != ""
+}
+
+// takeStoredOutcome records how a job has ended whose cluster is gone, and returns the job's error.
+func (mon *monitor) takeStoredOutcome(ctx context.Context, collected []train.Metrics) error {
+	ctx = afterStop(ctx)
+	if m, isFinished := mon.finishedCheckpoint(ctx); isFinished {
+		return mon.takeFinished(ctx, m, api.Status{}, collected)
+	}
+
+	why := mon.newFailure(ctx)
+	if why == "" {
+		return errors.New("the job has ended, but the store no longer says how")
+	}
+	mon.status.State = job.Failed
+	return errors.New(why)
 }
 
 // config returns the configuration of the cluster. It also sets the job's store and its number of nodes.
@@ -268,6 +323,7 @@ func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err err
 		Spot:          cmp.Or(h.Spot, "auto"),
 		Port:          cmp.Or(h.Port, wire.HubPort),
 		MaxWait:       cmp.Or(h.MaxWait, DefaultMaxWait),
+		HasEnded:      t.hasEnded,
 		LogDir:        t.run.Path(run.LogDir),
 		Note:          t.env.Note,
 		Progress:      t.env.Progress,

@@ -25,6 +25,7 @@ import (
 	"github.com/gofrs/flock"
 
 	"carillon/checkpoint/inputs"
+	"carillon/cluster/history"
 	"carillon/eval"
 	"carillon/internal/filesystem"
 	"carillon/internal/mlflow"
@@ -130,6 +131,8 @@ type training struct {
 
 	attached    bool   // whether this process only waits for a job that an earlier process submitted
 	resumedStep uint64 // the step of the checkpoint from which the job continues
+
+	earlierFailure history.Failure // how the job had ended before it was resumed on hosts
 
 	deviceSettings *job.DeviceSettings // those of that checkpoint, or else of the plan
 

@@ -49,12 +49,11 @@ func (mon *monitor) fetchMetrics(ctx context.Context, after uint64) ([]train.Met
 	return mon.client.Metrics(ctx, mon.run.Job, after)
 }
 
-// followAndCollect follows a cluster's job, and reports its metrics as they come. If the job does not fail, save gets them at its end.
-func (mon *monitor) followAndCollect(ctx context.Context, save func(ctx context.Context, collected []train.Metrics) error) error {
+// followAndCollect follows a cluster's job, and reports its metrics as they come. It returns those that it has seen.
+func (mon *monitor) followAndCollect(ctx context.Context) ([]train.Metrics, error) {
 	mon.startReporting(ctx)
-	lasting := context.WithoutCancel(ctx)
 
-	collector := collect(lasting, metricsInterval, mon.fetchAndReport)
+	collector := collect(context.WithoutCancel(ctx), metricsInterval, mon.fetchAndReport)
 	err := mon.follow(ctx)
 	collected := collector.finish()
 	if err != nil {
@@ -62,7 +61,7 @@ func (mon *monitor) followAndCollect(ctx context.Context, save func(ctx context.
 		if mon.status.State == job.Failed {
 			_, _ = mon.fetchAndReport(ctx, 0)
 		}
-		return err
+		return collected, err
 	}
 
 	// If the job was submitted earlier and this process only attached to it, our own clock missed its start. Take the
@@ -71,7 +70,7 @@ func (mon *monitor) followAndCollect(ctx context.Context, save func(ctx context.
 		mon.startTime = time.Now().Add(-time.Duration(mon.status.RunTime * float64(time.Second)))
 		mon.run.FirstStep = 0
 	}
-	return save(lasting, collected)
+	return collected, nil
 }
 
 // withEarlierMetrics adds the lines that the run's file has from before the job was resumed.

@@ -40,8 +40,9 @@ func (s ClusterStatus) CoordinatorID(want string) (string, error) {
 	return "", fmt.Errorf("there is no coordinator %s; available: %s", want, strings.Join(ids, ", "))
 }
 
-// Details describe a coordinator's installation. They are shown to users, and affect no decision.
+// Details describe a coordinator's installation. The coordinators decide nothing by them.
 type Details struct {
 	Program string    `json:"program"`                      // the version of the coordinator's program
 	Expires time.Time `json:"certificate_expires,omitzero"` // zero without a certificate
+	Leaving bool      `json:"leaving,omitempty"`            // its host is about to shut down
 }

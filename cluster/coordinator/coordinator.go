@@ -73,6 +73,7 @@ type Coordinator struct {
 	gaveUp        atomic.Pointer[resignation] // the last resignation; nil if there was none, or the coordinator has led again since
 	backupError   atomic.Pointer[string]      // why the last backup failed, or nil
 	foreignBackup atomic.Pointer[string]      // a warning that the store has a backup of another ledger, or nil
+	isLeaving     atomic.Bool                 // see SetLeaving
 	reportsMu     sync.Mutex                  // guards reports
 	reports       map[string]receivedReport   // what each coordinator last reported about its health, by id
 

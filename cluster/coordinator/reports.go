@@ -108,7 +108,7 @@ func (c *Coordinator) coordinatorFaults(now time.Time) (out []string) {
 }
 
 func (c *Coordinator) ownDetails() api.Details {
-	d := api.Details{Program: version.Program()}
+	d := api.Details{Program: version.Program(), Leaving: c.isLeaving.Load()}
 	if c.cfg.Identity != nil {
 		d.Expires = c.cfg.Identity.Expires()
 	}

@@ -18,6 +18,9 @@ func (c *Coordinator) JobState() (state job.State, hasLeader bool) {
 	return s.OnlyJobState(), c.ledger.Leader() != ""
 }
 
+// SetLeaving tells the cluster's clients that this coordinator's host is about to shut down.
+func (c *Coordinator) SetLeaving() { c.isLeaving.Store(true) }
+
 // HasNodes reports whether nodes or agents are connected to this coordinator.
 func (c *Coordinator) HasNodes() bool { return len(c.hub.Nodes()) > 0 }
 

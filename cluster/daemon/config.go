@@ -19,14 +19,15 @@ type Config struct {
 	Machine      string        `json:"machine"`      // the host's name in the cluster
 	Coordinators []string      `json:"coordinators"` // host:port of each
 	MaxWait      time.Duration `json:"max_wait"`     // see leader.Config
+	Spot         string        `json:"spot"`         // as in `carillon node --spot`
 	Env          []string      `json:"env"`          // KEY=value, in addition to the host's own environment
 
 	Coordinator *CoordinatorConfig `json:"coordinator,omitempty"` // nil: the host runs none
 	Node        *NodeConfig        `json:"node,omitempty"`        // nil: the host does not train
 
-	// Attached makes the daemon a child of the process that has got the Request. It stops when that process's standard input ends.
+	// Foreground makes the daemon a child of the process that has got the Request. It stops when that process's standard input ends.
 	// Slurm needs this, because it kills the processes that a step leaves behind.
-	Attached bool `json:"attached,omitempty"`
+	Foreground bool `json:"attached,omitempty"`
 }
 
 // CoordinatorConfig configures a daemon's coordinator. The addresses are those of coordinator.ClusterConfig.
@@ -44,7 +45,6 @@ type NodeConfig struct {
 	Advertise     string `json:"advertise"`
 	Token         string `json:"token"`
 	Devices       string `json:"devices"`
-	Spot          string `json:"spot"`
 	Offline       bool   `json:"offline,omitempty"`
 	AllowPrograms bool   `json:"allow_programs,omitempty"`
 }
@@ -94,9 +94,8 @@ type Status struct {
 	Silence  time.Duration `json:"silence"`
 	HasHeard bool          `json:"has_heard,omitempty"`
 
-	// These fields are about a daemon that has ended, and are reported once.
-	Failure string `json:"failure,omitempty"` // why it has ended, unless it was asked to
-	Log     string `json:"log,omitempty"`
+	Failure string `json:"failure,omitempty"` // why the daemon or its agent has ended, unless it was asked to
+	Log     string `json:"log,omitempty"`     // of a daemon that has ended; it is reported once
 }
 
 // ReplyPrefix begins the line with the Status, as JSON, that answers a Request. A host's login script may print other lines.

@@ -43,7 +43,7 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stdout, stderr
 	c.dir = dir(path)
 	c.stderr = stderr
 
-	s, err := c.carryOut(ctx)
+	s, err := c.execute(ctx)
 	if err != nil {
 		return err
 	}
@@ -55,8 +55,8 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stdout, stderr
 	}
 	fmt.Fprintf(stdout, "\n%s%s\n", ReplyPrefix, reply)
 
-	if c.exited != nil && c.Config.Attached {
-		c.stayAttached(stdin, s.PID)
+	if c.exited != nil && c.Config.Foreground {
+		c.stayInForeground(stdin, s.PID)
 	}
 	return nil
 }
@@ -78,12 +78,12 @@ const (
 const (
 	// exitTimeout is how long a request waits for a daemon to exit.
 	exitTimeout = 10 * time.Second
-	// orphanTimeout is how long an attached daemon may take to save, once its input has ended. By default, Slurm kills a job's
+	// orphanTimeout is how long a daemon in the foreground may take to save, once its input has ended. By default, Slurm kills a job's
 	// processes 30 seconds after it has signaled them.
 	orphanTimeout = 25 * time.Second
 )
 
-func (c *control) carryOut(ctx context.Context) (Status, error) {
+func (c *control) execute(ctx context.Context) (Status, error) {
 	lock, running, err := c.dir.acquire(ctx)
 	if err != nil {
 		return Status{}, err
@@ -92,7 +92,7 @@ func (c *control) carryOut(ctx context.Context) (Status, error) {
 	if running.Running {
 		lock, running, err = c.handleRunning(ctx, running)
 		if err != nil {
-			return Status{}, err
+			return Status{}, errors.Join(err, os.RemoveAll(c.dir.path(keptDir)))
 		}
 		if running.Running {
 			return running, nil
@@ -101,11 +101,8 @@ func (c *control) carryOut(ctx context.Context) (Status, error) {
 	defer lock.Close()
 
 	ended, err := c.dir.sweep()
-	if err != nil {
-		return ended, err
-	}
-	if c.Action != Start {
-		return ended, os.RemoveAll(string(c.dir))
+	if err != nil || c.Action != Start {
+		return ended, errors.Join(err, os.RemoveAll(string(c.dir)))
 	}
 
 	started, err := c.start(ctx, lock)
@@ -210,7 +207,7 @@ func (c *control) start(ctx context.Context, lock *os.File) (Status, error) {
 	cmd.ExtraFiles = []*os.File{lock}
 	cmd.Stderr = c.stderr
 
-	if !c.Config.Attached {
+	if !c.Config.Foreground {
 		log, err := os.Create(c.dir.path(logFile))
 		if err != nil {
 			return Status{}, err
@@ -253,7 +250,7 @@ func (c *control) discardEndedJobs(ctx context.Context) {
 
 		if s := other.dir.status(); s.HasJobEnded {
 			other.Request = Request{Action: Discard, Instance: s.Instance}
-			_, _ = other.carryOut(ctx) // Likewise.
+			_, _ = other.execute(ctx) // Likewise.
 		}
 	}
 }
@@ -291,9 +288,9 @@ func (c *control) writePrivateFiles() error {
 	return c.dir.writeJSON(configFile, settings{Config: *c.Config, Instance: c.Instance})
 }
 
-// stayAttached waits until the daemon has ended, and stops it when stdin ends. It ignores signals, because Slurm sends them to all
+// stayInForeground waits until the daemon has ended, and stops it when stdin ends. It ignores signals, because Slurm sends them to all
 // processes of a job at once, and the coordinators must stay to commit the last checkpoint.
-func (c *control) stayAttached(stdin io.Reader, pid int) {
+func (c *control) stayInForeground(stdin io.Reader, pid int) {
 	// A read cannot be cancelled, so this goroutine may live as long as the process.
 	inputEnded := make(chan struct{})
 	go func() {

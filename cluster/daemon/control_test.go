@@ -51,7 +51,7 @@ func request(action Action, instance int) Request {
 		Action:      action,
 		Dir:         "job",
 		Instance:    Instance{Series: "s", Number: instance},
-		Config:      &Config{Coordinators: []string{"localhost"}, MaxWait: time.Hour},
+		Config:      &Config{Coordinators: []string{"localhost"}, MaxWait: time.Hour, Spot: "off"},
 		Credentials: []byte("secret"),
 	}
 }

@@ -39,6 +39,7 @@ type daemon struct {
 	mu          sync.Mutex // guards the fields below
 	seen        observations
 	isLeaving   bool
+	failure     string                   // why the agent has failed
 	coordinator *coordinator.Coordinator // nil until it is open
 }
 
@@ -89,7 +90,8 @@ func (d *daemon) run(shutdown context.Context) error {
 	defer stopServing()
 
 	g.Go(func() error {
-		if err := d.runAgent(ctx, stopped, shutdown); err != nil {
+		err := d.runAgent(ctx, stopped, shutdown)
+		if err != nil && d.Coordinator == nil {
 			return err
 		}
 
@@ -97,6 +99,9 @@ func (d *daemon) run(shutdown context.Context) error {
 		d.locked(func() {
 			d.isLeaving = true
 			d.seen.left = time.Now()
+			if err != nil {
+				d.failure = err.Error()
+			}
 		})
 		select {
 		case <-stopped.Done():
@@ -154,6 +159,9 @@ func (d *daemon) status(now time.Time) (s Status, whyExpired string) {
 		if state, hasLeader := d.coordinator.JobState(); hasLeader {
 			d.seen.hear(now, state)
 		}
+		if d.isLeaving {
+			d.coordinator.SetLeaving()
+		}
 	}
 
 	s = Status{
@@ -162,6 +170,7 @@ func (d *daemon) status(now time.Time) (s Status, whyExpired string) {
 		PID:      os.Getpid(),
 		Time:     now,
 		Leaving:  d.isLeaving,
+		Failure:  d.failure,
 		Silence:  d.seen.silence(now),
 		HasHeard: !d.seen.heard.IsZero(),
 
@@ -177,11 +186,29 @@ func (d *daemon) runAgent(ctx, stopped, shutdown context.Context) error {
 	defer context.AfterFunc(stopped, func() { leave <- "launch has stopped this host" })()
 	defer context.AfterFunc(shutdown, func() { leave <- "a signal" })()
 
+	cloud, err := spot.ParseCloud(d.Spot)
+	if err != nil {
+		return err
+	}
+
 	if d.Node == nil {
+		watching, stopWatching := context.WithCancel(ctx)
+
+		var monitor sync.WaitGroup
+		defer monitor.Wait()
+		monitor.Go(func() {
+			spot.Monitor(watching, cloud, func(n spot.Notice) {
+				if n.Leave {
+					stopWatching()
+				}
+			})
+		})
+
 		select {
 		case <-leave:
-		case <-ctx.Done():
+		case <-watching.Done():
 		}
+		stopWatching()
 		return nil
 	}
 
@@ -189,6 +216,7 @@ func (d *daemon) runAgent(ctx, stopped, shutdown context.Context) error {
 	if err != nil {
 		return err
 	}
+	cfg.Cloud = cloud
 	return agent.Run(ctx, cfg, leave)
 }
 
@@ -214,9 +242,6 @@ func (d *daemon) agentConfig() (cfg agent.Config, err error) {
 	}
 
 	if cfg.Devices, err = agent.ParseDevices(d.Node.Devices); err != nil {
-		return cfg, err
-	}
-	if cfg.Cloud, err = spot.ParseCloud(d.Node.Spot); err != nil {
 		return cfg, err
 	}
 	cfg.CacheSize, err = diskcache.ParseSize(agent.DefaultCacheSize, cfg.Dir)
@@ -251,7 +276,6 @@ func (d *daemon) runCoordinator(serving, ctx context.Context) error {
 	d.locked(func() { d.coordinator = c })
 
 	running, stop := context.WithCancel(ctx)
-	defer stop()
 
 	var stopper sync.WaitGroup
 	defer stopper.Wait()
@@ -262,8 +286,8 @@ func (d *daemon) runCoordinator(serving, ctx context.Context) error {
 		case <-running.Done():
 		}
 
-		// Attached daemons all stop at the same moment, and the nodes of the other hosts need a leader to save.
-		for d.Attached && c.HasNodes() && wait.Sleep(running, pollInterval, nil) {
+		// Daemons in the foreground all stop at the same moment, and the nodes of the other hosts need a leader to save.
+		for d.Foreground && c.HasNodes() && wait.Sleep(running, pollInterval, nil) {
 		}
 	})
 

@@ -148,19 +148,28 @@ func Metrics(ctx context.Context, store objstore.Store, id job.ID, identity stri
 	return slices.SortedFunc(maps.Values(byStep), func(a, b train.Metrics) int { return cmp.Compare(a.Step, b.Step) }), nil
 }
 
-// Failure returns the error with which the job's latest run has failed, or "" if the store has none.
-func Failure(ctx context.Context, store objstore.Store, id job.ID, identity string) (string, error) {
+// Failure is the error with which one incarnation of a job has ended.
+type Failure struct {
+	Incarnation uint64
+	Error       string
+}
+
+// LastFailure returns the failure of the job's current incarnation, or the zero Failure if the store has none.
+func LastFailure(ctx context.Context, store objstore.Store, id job.ID, identity string) (Failure, error) {
 	head, _, err := checkpoint.ReadHead(ctx, store, id)
 	if errors.Is(err, objstore.ErrNotExist) {
-		return "", nil
+		return Failure{}, nil
 	}
 	if err != nil {
-		return "", err
+		return Failure{}, err
 	}
 
 	text, _, err := objstore.ReadAll(ctx, store, failureKey(id, identity, head.Incarnation))
 	if errors.Is(err, objstore.ErrNotExist) {
-		return "", nil
+		return Failure{}, nil
 	}
-	return string(text), err
+	if err != nil {
+		return Failure{}, err
+	}
+	return Failure{Incarnation: head.Incarnation, Error: string(text)}, nil
 }

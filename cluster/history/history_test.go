@@ -60,8 +60,8 @@ func TestTheHistoryOutlivesItsCoordinators(t *testing.T) {
 		if _, err := checkpoint.Claim(ctx, store, "job", checkpoint.Head{}); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := Failure(ctx, store, "job", "abc"); err != nil || got != want {
-			t.Errorf("the failure is %q (%v); want %q", got, err, want)
+		if got, err := LastFailure(ctx, store, "job", "abc"); err != nil || got.Error != want {
+			t.Errorf("the failure is %v (%v); want %q", got, err, want)
 		}
 	}
 }

@@ -5,13 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
+	"carillon/checkpoint"
 	"carillon/cluster/api"
 	"carillon/cluster/client"
 	"carillon/cluster/daemon"
 	"carillon/cluster/wire"
+	"carillon/internal/durable"
+	"carillon/internal/wait"
 	"carillon/job"
 	"carillon/train"
 )
@@ -34,6 +40,9 @@ type Config struct {
 	Env           []string      // KEY=value, for the hosts' processes
 	Credentials   []byte        // from s3.Forward, or nil
 
+	// HasEnded reports whether the store shows that the job has ended. The hosts may have cleaned up while this machine slept.
+	HasEnded func(context.Context) bool
+
 	LogDir string       // local directory for the logs of the hosts
 	Note   func(string) // receives messages for the user
 
@@ -45,6 +54,8 @@ type Config struct {
 var (
 	ErrNoQuorum    = errors.New("the coordinators have no majority")
 	ErrUnreachable = errors.New("this machine cannot reach the coordinators")
+	// ErrEnded means that the cluster is gone, and that Config.HasEnded has reported true.
+	ErrEnded = errors.New("the job has ended")
 	// ErrStoppedEarly means that Stop was called while no coordinator had the job. Its newest checkpoint is as it was.
 	ErrStoppedEarly = errors.New("the job was stopped while it waited for new coordinators")
 )
@@ -54,6 +65,7 @@ var (
 type Cluster struct {
 	shared
 	loop   *loop
+	isLive bool               // whether Find has found a job that has not ended
 	cancel context.CancelFunc // ends the loop
 	done   chan struct{}      // closed when the loop has ended; nil before Start
 
@@ -67,6 +79,7 @@ type shared struct {
 	client      *client.Client // nil until there are coordinators
 	info        *wire.JobInfo  // nil until Submit
 	isSubmitted bool           // whether the current coordinators have accepted info
+	isMoving    bool           // whether the job is saving to move to new coordinators, or waits for them
 	isStopping  bool           // whether the user has asked to stop the job
 	err         error          // why the loop has ended
 }
@@ -95,7 +108,7 @@ func Open(cfg Config) (*Cluster, error) {
 		onSubmitted: sync.OnceFunc(func() { close(c.submitted) }),
 	}
 
-	if s.Instance.Number > 0 {
+	if len(s.Coordinators) > 0 {
 		if c.client, err = s.dial(); err != nil {
 			return nil, errors.Join(err, s.lock.Close())
 		}
@@ -110,6 +123,7 @@ func (c *Cluster) Find(ctx context.Context) (_ api.Status, found bool) {
 	}
 
 	s, err := c.client.Status(ctx, c.loop.cfg.Job)
+	c.isLive = err == nil && !s.State.HasEnded()
 	return s, err == nil
 }
 
@@ -127,7 +141,20 @@ func (c *Cluster) Start(ctx context.Context, hosts []Host, hostFile string) (err
 	}
 
 	l.hostFile = hostFile
-	l.state.Members = withHosts(l.state.Members, hosts, time.Now())
+	l.listed = hosts
+
+	// The hosts of a running job stay until one of the listed ones works, because the list may be mistyped.
+	if c.isLive {
+		for _, m := range l.state.Hosts {
+			m.line = new(m.Host)
+		}
+		hosts = slices.Concat(hosts, l.lastWorkingHosts(hosts))
+
+		if l.state.MaxWait != l.cfg.MaxWait {
+			l.cfg.Note(fmt.Sprintf("the job keeps the longest wait with which its coordinators were started, %v", l.state.MaxWait))
+		}
+	}
+	l.state.Hosts = withHosts(l.state.Hosts, hosts, time.Now())
 
 	running, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	c.cancel = cancel
@@ -204,13 +231,36 @@ func (c *Cluster) Metrics(ctx context.Context, id job.ID, after uint64) ([]train
 	return c.Client().Metrics(ctx, id, after)
 }
 
+// replacementTimeout limits AwaitReplacement.
+const replacementTimeout = 2 * time.Minute
+
+// AwaitReplacement waits while the job is moving to new coordinators. Without this process, it would stay stopped.
+func (c *Cluster) AwaitReplacement() {
+	ctx, cancel := context.WithTimeout(context.Background(), replacementTimeout)
+	defer cancel()
+
+	for c.Err() == nil {
+		var isMoving bool
+		c.locked(func() { isMoving = c.isMoving || !c.isSubmitted })
+		if !isMoving || !wait.Sleep(ctx, roundInterval, nil) {
+			return
+		}
+	}
+}
+
+// NextLedgerID returns the ID of the ledger that would replace the current one. Call it after Halt.
+func (c *Cluster) NextLedgerID() string {
+	current := c.loop.state.Instance
+	return checkpoint.LedgerID(current.Series, current.Number+1)
+}
+
 // Halt ends the loop, and reports whether the job may continue without this process.
 func (c *Cluster) Halt() (mayContinue bool) {
 	if c.done != nil {
 		c.cancel()
 		<-c.done
 	}
-	return c.loop.state.MayHaveJob && !c.loop.cfg.Runner.IsAttached()
+	return c.loop.state.MayHaveJob && !c.loop.cfg.Runner.NeedsForeground()
 }
 
 // Detach leaves the hosts as they are, so that a later process can attach.
@@ -237,11 +287,26 @@ func (c *Cluster) Remove(ctx context.Context) {
 	}
 
 	l.awaitVisits()
-	l.state.Members = only(l.state.Members, func(m *member) bool { return m.Started > 0 })
-	for _, v := range l.carryOutAll(ctx, daemon.Discard) {
-		if v.err != nil && v.member.line != nil {
-			l.cfg.Note(fmt.Sprintf("%v; if it has crashed, keys and training data may remain in its ${TMPDIR:-/tmp}/%s",
-				v.err, v.request.Dir))
+	l.state.Hosts = only(l.state.Hosts, func(m *hostState) bool { return m.Started > 0 })
+
+	var missed []string
+	for _, v := range l.executeAll(ctx, daemon.Discard) {
+		if v.err != nil {
+			missed = append(missed, v.host.Name)
+		}
+	}
+	if len(missed) == 0 {
+		return
+	}
+
+	l.cfg.Note(fmt.Sprintf("%s could not be cleaned up; a host that has crashed keeps keys and training data in ${TMPDIR:-/tmp}/%s*",
+		english.WordSeries(missed, "and"), l.cfg.dirPrefix()))
+
+	// If such a host returns, the next launch must be recognized as its daemon's successor.
+	if !l.cfg.Runner.NeedsForeground() {
+		series := state{Instance: l.state.Instance, dir: l.state.dir}
+		if err := errors.Join(durable.MkdirAll(series.dir, 0o700), series.save()); err != nil {
+			l.cfg.Note("a host that returns will refuse this job until its processes have expired: " + err.Error())
 		}
 	}
 }

@@ -222,7 +222,7 @@ func isHostName(name string) bool {
 }
 
 func parsePorts(list string) (ports [3]int, _ error) {
-	err := fmt.Errorf("ports %q: expected the three public ports to which 7400, 7401 and 7402 are mapped, with commas", list)
+	err := fmt.Errorf("ports %q: expected the three public ports of the coordinator, of Raft and of the node, with commas", list)
 
 	numbers := strings.Split(list, ",")
 	if len(numbers) != len(ports) {

@@ -96,9 +96,13 @@ var ErrNoProgram = errors.New("there is no program for it")
 func (p program) remotePath() string { return "$HOME/.cache/carillon/bin/carillon-" + p.sha256[:16] }
 
 // installProgram copies the program for a host's platform to that host, unless it is there already. It returns
-// the program's remotePath. It has no deadline, because the uplink may be slow.
+// the program's remotePath. The copy has no deadline, because the uplink may be slow.
 func (c Config) installProgram(ctx context.Context, h Host, all programs, progress *copyProgress) (string, error) {
-	uname, err := runScript(ctx, c.Runner, h, "echo; uname -sm", nil)
+	// A login script or a home directory may hang, while the connection stays alive.
+	asking, cancel := withRequestTimeout(ctx)
+	defer cancel()
+
+	uname, err := runScript(asking, c.Runner, h, "echo; uname -sm", nil)
 	if err != nil {
 		return "", err
 	}
@@ -107,7 +111,8 @@ func (c Config) installProgram(ctx context.Context, h Host, all programs, progre
 		return "", err
 	}
 
-	remoteHash, err := runScript(ctx, c.Runner, h, fmt.Sprintf(`echo; sha256sum "%s" 2>/dev/null | cut -d' ' -f1`, p.remotePath()), nil)
+	hashScript := fmt.Sprintf(`echo; sha256sum "%s" 2>/dev/null | cut -d' ' -f1`, p.remotePath())
+	remoteHash, err := runScript(asking, c.Runner, h, hashScript, nil)
 	if err != nil {
 		return "", err
 	}

@@ -25,8 +25,9 @@ func hasLostMajority(s *state) bool {
 	ended := 0
 	var longestSilence time.Duration
 
-	for _, m := range s.Members {
-		if m.runs(s.Instance) {
+	for _, m := range s.Hosts {
+		// A host that has left sends no heartbeats, so only its coordinator still listens.
+		if m.runs(s.Instance) && (!m.status.Leaving || s.isCoordinator(m)) {
 			longestSilence = max(longestSilence, m.status.Silence)
 		}
 
@@ -39,13 +40,13 @@ func hasLostMajority(s *state) bool {
 		}
 	}
 
-	seats := len(s.Coordinators)
+	voters := len(s.Coordinators)
 	switch {
-	case !isMajority(seats-ended, seats):
+	case !isMajority(voters-ended, voters):
 		return true
-	case anyHearsLeader(s.Members, s.Instance):
+	case anyHearsLeader(s.Hosts, s.Instance):
 		return false
-	case isMajority(running, seats):
+	case isMajority(running, voters):
 		return longestSilence >= quorumTimeout
 	}
 	return longestSilence >= leaderTimeout
@@ -54,25 +55,25 @@ func hasLostMajority(s *state) bool {
 // failsToStart reports whether new coordinators, which have never answered this machine, never will. They need each other for their
 // first election. They do not have the job yet, so replacing them loses nothing.
 func failsToStart(s *state) bool {
-	isMissing := func(m *member) bool { return s.isCoordinator(m) && !m.isBusy && !m.runs(s.Instance) }
-	return slices.ContainsFunc(s.Members, isMissing) || anyHearsLeader(s.Members, s.Instance)
+	isMissing := func(m *hostState) bool { return s.isCoordinator(m) && !m.isBusy && !m.runs(s.Instance) }
+	return slices.ContainsFunc(s.Hosts, isMissing) || anyHearsLeader(s.Hosts, s.Instance)
 }
 
 func isMajority(n, of int) bool { return 2*n > of }
 
-func anyHearsLeader(members []*member, instance daemon.Instance) bool {
-	return slices.ContainsFunc(members, func(m *member) bool {
+func anyHearsLeader(hosts []*hostState, instance daemon.Instance) bool {
+	return slices.ContainsFunc(hosts, func(m *hostState) bool {
 		return m.runs(instance) && m.status.HasHeard && m.status.Silence < leaderTimeout
 	})
 }
 
 // willLoseMajority reports whether the departing hosts will leave too few coordinators. isHeard says whether the leader hears from a
 // host's coordinator.
-func willLoseMajority(s *state, isHeard func(*member) bool) bool {
+func willLoseMajority(s *state, isHeard func(*hostState) bool) bool {
 	staying := 0
 	departing := 0
 
-	for _, m := range s.Members {
+	for _, m := range s.Hosts {
 		switch {
 		case !s.isCoordinator(m) || !isHeard(m):
 		case m.isDeparting():
@@ -84,14 +85,20 @@ func willLoseMajority(s *state, isHeard func(*member) bool) bool {
 	return departing > 0 && !isMajority(staying, len(s.Coordinators))
 }
 
+// hasBetterCoordinators reports whether a host with a role could take over from coordinators that have none.
+func hasBetterCoordinators(s *state) bool {
+	isBetter := func(m *hostState) bool { return m.hasRole() && !m.hasFailedToCoordinate && m.failure == "" }
+	hasRoleNow := slices.ContainsFunc(only(s.Hosts, s.isCoordinator), (*hostState).hasRole)
+	return !hasRoleNow && slices.ContainsFunc(chooseCoordinators(s.Hosts), isBetter)
+}
+
 // chooseCoordinators returns the hosts of new coordinators: three if there are as many, or else one, or none if no host is usable.
 // It avoids hosts whose daemon has failed, and otherwise prefers those with a role.
-func chooseCoordinators(members []*member) []*member {
-	usable := only(members, func(m *member) bool { return m.isReachable() && m.isInstalled && !m.isDeparting() })
+func chooseCoordinators(hosts []*hostState) []*hostState {
+	usable := only(hosts, func(m *hostState) bool { return m.isReachable() && m.isInstalled && !m.isDeparting() })
 
-	hasRole := func(m *member) bool { return m.Host.Role != "" }
-	hasNotFailed := func(m *member) bool { return m.failure == "" }
-	for _, isPreferred := range []func(*member) bool{hasNotFailed, hasRole} {
+	hasNotFailed := func(m *hostState) bool { return m.failure == "" && !m.hasFailedToCoordinate }
+	for _, isPreferred := range []func(*hostState) bool{hasNotFailed, (*hostState).hasRole} {
 		if slices.ContainsFunc(usable, isPreferred) {
 			usable = only(usable, isPreferred)
 		}
@@ -103,6 +110,6 @@ func chooseCoordinators(members []*member) []*member {
 	return usable[:min(len(usable), 1)]
 }
 
-func only(members []*member, keep func(*member) bool) []*member {
-	return slices.DeleteFunc(slices.Clone(members), func(m *member) bool { return !keep(m) })
+func only(hosts []*hostState, keep func(*hostState) bool) []*hostState {
+	return slices.DeleteFunc(slices.Clone(hosts), func(m *hostState) bool { return !keep(m) })
 }

@@ -16,7 +16,7 @@ func stateOf(coordinators int, words string) *state {
 	s := &state{Instance: second}
 	for i, word := range strings.Fields(words) {
 		h := Host{Name: string(rune('a' + i))}
-		m := &member{Host: h, line: &h, Machine: h.Name, Started: second.Number, visitedAt: time.Now(), isInstalled: true}
+		m := &hostState{Host: h, line: &h, Machine: h.Name, Started: second.Number, visitedAt: time.Now(), isInstalled: true}
 		m.status = daemon.Status{Running: true, Instance: second, HasHeard: true}
 
 		switch word {
@@ -35,6 +35,9 @@ func stateOf(coordinators int, words string) *state {
 			m.Started = 1
 		case "notified":
 			m.status.Leaving = true
+		case "left":
+			m.status.Leaving = true
+			m.status.Silence = leaderTimeout
 		case "removed":
 			m.line = nil
 		case "failed":
@@ -44,9 +47,9 @@ func stateOf(coordinators int, words string) *state {
 			m.Host = h
 		}
 
-		s.Members = append(s.Members, m)
+		s.Hosts = append(s.Hosts, m)
 		if i < coordinators {
-			s.Coordinators = append(s.Coordinators, seat{Machine: m.Machine})
+			s.Coordinators = append(s.Coordinators, voter{Machine: m.Machine})
 		}
 	}
 	return s
@@ -65,6 +68,7 @@ func TestCoordinatorsAreReplacedOnlyOnTheWordOfTheHosts(t *testing.T) {
 		{"a new host has had no time to listen", 1, "unreachable new", false},
 		{"it is no witness of a leader either", 1, "unreachable new alone", true},
 		{"nor is a host of earlier coordinators", 1, "unreachable outdated alone", true},
+		{"a host that has left no longer listens", 1, "unreachable left", false},
 		{"the only coordinator is gone", 1, "unreachable alone", true},
 		{"a reboot leaves no doubt", 1, "rebooted healthy", true},
 		{"one of three is no majority", 3, "rebooted healthy healthy", false},
@@ -91,9 +95,23 @@ func TestAJobMovesOnlyIfDeparturesWouldEndTheMajority(t *testing.T) {
 		{3, "notified removed healthy", true},
 		{3, "unreachable notified healthy healthy", true},
 	} {
-		if got := willLoseMajority(stateOf(tt.coordinators, tt.hosts), (*member).isReachable); got != tt.want {
+		if got := willLoseMajority(stateOf(tt.coordinators, tt.hosts), (*hostState).isReachable); got != tt.want {
 			t.Errorf("%d coordinators among %s: %v; want %v", tt.coordinators, tt.hosts, got, tt.want)
 		}
+	}
+}
+
+func TestAStableHostTakesOverOnce(t *testing.T) {
+	for hosts, want := range map[string]bool{"healthy healthy": false, "healthy stable": true, "stable stable": false} {
+		if got := hasBetterCoordinators(stateOf(1, hosts)); got != want {
+			t.Errorf("%s: %v; want %v", hosts, got, want)
+		}
+	}
+
+	s := stateOf(1, "healthy stable")
+	s.Hosts[1].hasFailedToCoordinate = true
+	if hasBetterCoordinators(s) {
+		t.Error("a host whose coordinator has never answered is tried again")
 	}
 }
 
@@ -108,7 +126,7 @@ func TestChooseCoordinators(t *testing.T) {
 		"unreachable notified":                     "",
 	} {
 		got := ""
-		for _, m := range chooseCoordinators(stateOf(0, hosts).Members) {
+		for _, m := range chooseCoordinators(stateOf(0, hosts).Hosts) {
 			got += m.Machine
 		}
 		if got != want {

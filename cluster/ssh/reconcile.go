@@ -1,7 +1,6 @@
 package ssh
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,20 +30,20 @@ type loop struct {
 
 	onConnected, onSubmitted func()
 
-	hostFile  string // "" if the hosts do not change
-	lastHosts []Host // what the file had at the last reading
-	fileError string // why it could not be read then
+	hostFile    string // "" if the hosts do not change
+	lastReading string // what it had when it was last read
+	listed      []Host // the hosts that the user wants
 
 	visits   chan *visit // the visits that have ended
 	visiting sync.WaitGroup
 
-	hasConnected bool      // whether a leader has ever answered this process
-	isObsolete   bool      // whether the coordinators must be replaced
-	formedAt     time.Time // when this process started the current coordinators; zero if it did not
-	connectedAt  time.Time // when they first answered; zero until then
-	answeredAt   time.Time // when they last answered, or were started; zero if neither
-	askedAt      time.Time // since when this process has been asking them without an answer; zero if they answer
-	lastNote     string
+	hasConnected   bool      // whether a leader has ever answered this process
+	bootstrappedAt time.Time // when this process started the current coordinators; zero if it did not
+	connectedAt    time.Time // when they first answered; zero until then
+	answeredAt     time.Time // when they last answered, or were started; zero if neither
+	askedAt        time.Time // since when this process has been asking them without an answer; zero if they answer
+	lostAt         time.Time // since when the job has lacked coordinators; zero while they answer
+	lastNote       string
 }
 
 const (
@@ -54,14 +53,14 @@ const (
 	joinTimeout = 30 * time.Second
 	// giveUpTimeout is how long this machine may get no answer from running coordinators, at the start or when the job is stopped.
 	giveUpTimeout = time.Minute
-	// minFormInterval keeps coordinators that fail at once from being replaced in a tight loop.
-	minFormInterval = 10 * time.Second
+	// minBootstrapInterval keeps coordinators that fail at once from being replaced in a tight loop.
+	minBootstrapInterval = 10 * time.Second
 )
 
 // run runs rounds until ctx ends, or the cluster cannot be kept running.
 func (l *loop) run(ctx context.Context) error {
 	for {
-		err := l.round(ctx)
+		err := l.reconcile(ctx)
 		if ctx.Err() != nil {
 			return nil //nolint:nilerr // The end of ctx is no failure.
 		}
@@ -89,15 +88,15 @@ func (l *loop) awaitVisits() {
 	for {
 		select {
 		case v := <-l.visits:
-			v.member.attachment = v.attachment
+			v.hostState.foreground = v.foreground
 		case <-ended:
 			return
 		}
 	}
 }
 
-// round compares the wanted hosts with the running ones, and starts what the difference needs.
-func (l *loop) round(ctx context.Context) error {
+// reconcile runs one round: it compares the wanted hosts with the running ones, and starts what the difference needs.
+func (l *loop) reconcile(ctx context.Context) error {
 	l.collectVisits()
 	l.rereadHosts()
 
@@ -117,7 +116,7 @@ func (l *loop) round(ctx context.Context) error {
 
 	leader := l.askLeader(ctx, timeout)
 	if leader == nil {
-		if err := l.lookForLeader(ctx, isStopping); err != nil {
+		if err := l.lookForLeader(ctx, isSubmitted, isStopping); err != nil {
 			return err
 		}
 	}
@@ -132,12 +131,17 @@ func (l *loop) round(ctx context.Context) error {
 		l.handOver(ctx, leader)
 	}
 
-	if l.isObsolete || l.state.Instance.Number == 0 {
-		isFormed, err := l.form()
+	l.shared.locked(func() { l.shared.isMoving = l.state.IsObsolete || (leader != nil && leader.isStoppingJob()) })
+
+	if err := l.checkMaxWait(); err != nil {
+		return err
+	}
+	if l.state.IsObsolete || len(l.state.Coordinators) == 0 {
+		isNew, err := l.bootstrap()
 		if err != nil {
 			return err
 		}
-		if isFormed {
+		if isNew {
 			leader = nil
 		}
 	}
@@ -150,41 +154,39 @@ func (l *loop) round(ctx context.Context) error {
 
 // rereadHosts applies a change of the host file, once two readings agree. A script may be in the middle of writing the file.
 func (l *loop) rereadHosts() {
-	if l.hostFile == "" {
-		return
-	}
+	if l.hostFile != "" {
+		hosts, err := readHostFile(l.hostFile)
+		reading := fmt.Sprint(hosts, err)
 
-	hosts, err := readHostFile(l.hostFile)
-	if err != nil {
-		if l.fileError == err.Error() {
+		switch {
+		case reading != l.lastReading:
+			l.lastReading = reading
+		case err != nil:
 			l.note("the hosts stay as they are: " + err.Error())
+		default:
+			l.listed = hosts
 		}
-		l.fileError = err.Error()
-		l.lastHosts = nil
-		return
 	}
 
-	if slices.Equal(hosts, l.lastHosts) {
-		l.state.Members = withHosts(l.state.Members, slices.Concat(hosts, l.lastWorkingHosts(hosts)), time.Now())
+	staying := l.lastWorkingHosts(l.listed)
+	if len(staying) > 0 && slices.ContainsFunc(l.state.Hosts, func(m *hostState) bool { return m.isWanted() && m.err != nil }) {
+		l.note("the hosts that were removed stay until a listed one works")
 	}
-	l.lastHosts = hosts
-	l.fileError = ""
+	l.state.Hosts = withHosts(l.state.Hosts, slices.Concat(l.listed, staying), time.Now())
 }
 
-// lastWorkingHosts returns the hosts that must stay although the file lacks them, because none of its own hosts works yet. A script
-// that has failed may have written an error message.
+// lastWorkingHosts returns the hosts that must stay although they are not listed, because no listed host works yet. A script that has
+// failed may have written an error message into the host file.
 func (l *loop) lastWorkingHosts(listed []Host) (hosts []Host) {
-	working := only(l.state.Members, func(m *member) bool { return m.line != nil && m.isReachable() && m.isInstalled })
+	for _, m := range l.state.Hosts {
+		isListed := slices.ContainsFunc(listed, func(h Host) bool { return h.Name == m.Host.Name })
 
-	for _, m := range working {
-		if slices.ContainsFunc(listed, func(h Host) bool { return h.Name == m.Host.Name }) {
+		switch {
+		case isListed && m.isReachable() && m.isInstalled:
 			return nil
+		case !isListed && m.line != nil && m.err == nil && m.Started > 0:
+			hosts = append(hosts, *m.line)
 		}
-		hosts = append(hosts, *m.line)
-	}
-
-	if len(hosts) > 0 {
-		l.note("the hosts that were removed stay until one of the host file is ready")
 	}
 	return hosts
 }
@@ -215,6 +217,7 @@ func (l *loop) askLeader(ctx context.Context, timeout time.Duration) *leaderView
 
 	l.answeredAt = time.Now()
 	l.askedAt = time.Time{}
+	l.lostAt = time.Time{}
 	if l.connectedAt.IsZero() {
 		l.connectedAt = l.answeredAt
 	}
@@ -246,8 +249,10 @@ func (v *leaderView) ask(ctx context.Context, id job.ID, timeout time.Duration) 
 	return err
 }
 
+func (v *leaderView) isStoppingJob() bool { return v.job != nil && v.job.State == job.Stopping }
+
 // machine returns a host's machine, or the zero value.
-func (v *leaderView) machine(m *member) api.Machine {
+func (v *leaderView) machine(m *hostState) api.Machine {
 	for _, machine := range v.machines {
 		if machine.Name == m.Machine {
 			return machine
@@ -256,17 +261,24 @@ func (v *leaderView) machine(m *member) api.Machine {
 	return api.Machine{}
 }
 
+// isLeaving reports whether a host's coordinator says that the host is about to shut down.
+func (v *leaderView) isLeaving(m *hostState) bool {
+	return slices.ContainsFunc(v.cluster.Coordinators, func(p ledger.Peer) bool {
+		return job.NodeID(p.ID).Name() == m.Machine && !slices.Contains(v.cluster.Silent, p) && v.cluster.Details[p.ID].Leaving
+	})
+}
+
 // hearsCoordinator reports whether the leader hears from a host's coordinator.
-func (v *leaderView) hearsCoordinator(m *member) bool {
+func (v *leaderView) hearsCoordinator(m *hostState) bool {
 	return slices.ContainsFunc(v.cluster.Coordinators, func(p ledger.Peer) bool {
 		return job.NodeID(p.ID).Name() == m.Machine && !slices.Contains(v.cluster.Silent, p)
 	})
 }
 
 // hasJoined reports whether a host takes part in the cluster, and is not leaving it.
-func (v *leaderView) hasJoined(m *member) bool {
+func (v *leaderView) hasJoined(m *hostState) bool {
 	if !m.trains() {
-		return v.hearsCoordinator(m)
+		return v.hearsCoordinator(m) && !v.isLeaving(m)
 	}
 
 	absent := []string{"", api.StateLost, api.StateLeft, api.StateLeaving, api.StateDraining}
@@ -274,14 +286,22 @@ func (v *leaderView) hasJoined(m *member) bool {
 }
 
 // lookForLeader asks the hosts whether they still hear a leader, when this machine has not for a while.
-func (l *loop) lookForLeader(ctx context.Context, isStopping bool) error {
+func (l *loop) lookForLeader(ctx context.Context, isSubmitted, isStopping bool) error {
 	// The hosts' silence may be a second or two shorter than this machine's.
 	isDue := time.Since(l.answeredAt) > leaderTimeout+timeouts.Keepalive
-	if l.state.Instance.Number == 0 || !isDue || (l.isObsolete && !isStopping) {
+	if len(l.state.Coordinators) == 0 || !isDue || (l.state.IsObsolete && !isStopping) {
 		return nil
 	}
 
-	visits := l.carryOutAll(ctx, daemon.Inspect)
+	if isSubmitted {
+		asking, cancel := context.WithTimeout(ctx, timeouts.Suspect)
+		defer cancel()
+		if l.cfg.HasEnded(asking) {
+			return ErrEnded
+		}
+	}
+
+	visits := l.executeAll(ctx, daemon.Inspect)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -290,8 +310,8 @@ func (l *loop) lookForLeader(ctx context.Context, isStopping bool) error {
 	}
 
 	coordinators := strings.Join(l.state.addresses(), ", ")
-	hostsHearLeader := anyHearsLeader(l.state.Members, l.state.Instance)
-	isNew := !l.formedAt.IsZero() && l.connectedAt.IsZero()
+	hostsHearLeader := anyHearsLeader(l.state.Hosts, l.state.Instance)
+	isNew := !l.bootstrappedAt.IsZero() && l.connectedAt.IsZero()
 
 	if !hasLostMajority(l.state) && !(isNew && failsToStart(l.state)) {
 		isUserWaiting := isStopping || (!l.hasConnected && hostsHearLeader)
@@ -315,16 +335,15 @@ func (l *loop) lookForLeader(ctx context.Context, isStopping bool) error {
 	case isNew && !l.hasConnected:
 		return l.startError(hostsHearLeader) // The cause is probably a mistake, which other coordinators would meet too.
 	case isNew:
-		why := l.startError(hostsHearLeader).Error()
-		l.note(why)
-		for _, m := range only(l.state.Members, l.state.isCoordinator) {
-			m.failure = cmp.Or(m.failure, why)
+		l.note(l.startError(hostsHearLeader).Error())
+		for _, m := range only(l.state.Hosts, l.state.isCoordinator) {
+			m.hasFailedToCoordinate = m.isReachable()
 		}
 	case l.hasConnected:
 		l.note("the coordinators at " + coordinators + " have lost their majority")
 	}
 
-	l.isObsolete = true
+	l.state.IsObsolete = true
 	return nil
 }
 
@@ -341,9 +360,9 @@ func (l *loop) startError(hostsHearLeader bool) error {
 }
 
 // hostErrors returns what is wrong with the selected hosts, or nil.
-func (l *loop) hostErrors(isSelected func(*member) bool) error {
+func (l *loop) hostErrors(isSelected func(*hostState) bool) error {
 	var errs []error
-	for _, m := range only(l.state.Members, isSelected) {
+	for _, m := range only(l.state.Hosts, isSelected) {
 		if m.err != nil {
 			errs = append(errs, m.err)
 		} else if m.failure != "" {
@@ -355,11 +374,11 @@ func (l *loop) hostErrors(isSelected func(*member) bool) error {
 
 // checkAnyHost returns an error if neither a leader nor any host has answered this process. Later, the loop waits for hosts.
 func (l *loop) checkAnyHost() error {
-	mayWork := func(m *member) bool { return m.isWanted() && (m.err == nil || m.visitedAt.IsZero()) }
-	if l.hasConnected || slices.ContainsFunc(l.state.Members, mayWork) {
+	mayWork := func(m *hostState) bool { return m.isWanted() && (m.err == nil || m.visitedAt.IsZero()) }
+	if l.hasConnected || slices.ContainsFunc(l.state.Hosts, mayWork) {
 		return nil
 	}
-	return l.hostErrors((*member).isWanted)
+	return l.hostErrors((*hostState).isWanted)
 }
 
 // submit submits the job if the leader lacks it. A job that an earlier process has left is submitted too. That changes nothing
@@ -374,13 +393,13 @@ func (l *loop) submit(ctx context.Context, leader *leaderView) error {
 	})
 
 	// The first host to connect must not decide which kind of device the job runs on.
-	isJoining := func(m *member) bool {
+	isJoining := func(m *hostState) bool {
 		machine := leader.machine(m)
 		hasOpened := !m.trains() || machine.Kind != "" || machine.Error != ""
-		isExpected := m.err == nil && m.failure == "" && !m.isDeparting() && !l.state.isSpare(m)
+		isExpected := m.err == nil && m.failure == "" && !m.isDeparting() && !l.state.isStandby(m)
 		return isExpected && (!hasOpened || !m.isCurrent)
 	}
-	awaitsHosts := slices.ContainsFunc(l.state.Members, isJoining) && time.Since(l.connectedAt) < joinTimeout
+	awaitsHosts := slices.ContainsFunc(l.state.Hosts, isJoining) && time.Since(l.connectedAt) < joinTimeout
 
 	switch {
 	case info == nil || isSubmitted:
@@ -390,7 +409,7 @@ func (l *loop) submit(ctx context.Context, leader *leaderView) error {
 			l.note("waiting for the hosts to open their devices; the first time, they download XLA")
 		}
 		return nil
-	case leader.job != nil && leader.job.State == job.Stopping:
+	case leader.isStoppingJob():
 		l.note(strings.Join(append([]string{"the job was told to stop, and continues once it has saved"}, leader.job.Errors...), "; "))
 		return nil
 	}
@@ -418,40 +437,66 @@ func (l *loop) submit(ctx context.Context, leader *leaderView) error {
 }
 
 // handoverReason is the reason with which a job is stopped, so that it loses no step when its coordinators go.
-const handoverReason = "the hosts of its coordinators are leaving"
+const handoverReason = "it moves to new coordinators"
 
 func isHandedOver(s api.Status) bool { return s.End != nil && s.End.Stopped == handoverReason }
 
-// handOver makes the job save and end if its coordinators are about to lose their majority. They are then obsolete.
+// handOver makes the job save and end if its coordinators are about to lose their majority, or better ones are ready. They are
+// then obsolete.
 func (l *loop) handOver(ctx context.Context, leader *leaderView) {
 	var isSubmitted bool
 	l.shared.locked(func() { isSubmitted = l.shared.isSubmitted })
 
-	isEnding := willLoseMajority(l.state, leader.hearsCoordinator)
+	for _, m := range only(l.state.Hosts, leader.isLeaving) {
+		m.status.Leaving = true // SSH may be blocked, or slow.
+	}
+
+	why := ""
+	if willLoseMajority(l.state, leader.hearsCoordinator) {
+		why = "the hosts of its coordinators are leaving"
+	} else if hasBetterCoordinators(l.state) {
+		why = "a host with the role coordinator is ready"
+	}
+
+	isEnding := why != ""
 	isOpen := leader.job != nil && !leader.job.State.HasEnded()
-	if isEnding && isOpen && leader.job.State != job.Stopping {
-		l.note("the job saves, and moves to new coordinators, because " + handoverReason)
-		_ = leader.client.Stop(ctx, api.StopRequest{Job: l.cfg.Job, Reason: handoverReason}) // The next round tries again.
+	if isEnding && isOpen && !leader.isStoppingJob() {
+		l.note("the job saves, and moves to new coordinators, because " + why)
+
+		// If the request fails, the next round tries again.
+		_ = leader.client.Stop(ctx, api.StopRequest{Job: l.cfg.Job, Reason: handoverReason})
+		leader.job.State = job.Stopping
 	}
 
 	// A job that has really ended stays where it is, so that its status can be read.
-	l.isObsolete = (isSubmitted && isHandedOver(*leader.job)) || (!isSubmitted && !isOpen && isEnding)
+	l.state.IsObsolete = (isSubmitted && isHandedOver(*leader.job)) || (!isSubmitted && !isOpen && isEnding)
 }
 
-// form chooses new coordinators, if there are hosts for them. The visits then start them.
-func (l *loop) form() (isFormed bool, err error) {
+// checkMaxWait returns an error if the job has had no coordinators for Config.MaxWait. Otherwise their leader watches that limit.
+func (l *loop) checkMaxWait() error {
+	if l.state.IsObsolete && l.lostAt.IsZero() {
+		l.lostAt = time.Now()
+	}
+	if !l.lostAt.IsZero() && time.Since(l.lostAt) > l.cfg.MaxWait {
+		return fmt.Errorf("the job has waited for %v: %w", l.cfg.MaxWait, ErrNoQuorum)
+	}
+	return nil
+}
+
+// bootstrap chooses new coordinators, if there are hosts for them. The visits then start them.
+func (l *loop) bootstrap() (isNew bool, err error) {
 	// At the start, wait for all hosts. Otherwise the one with the quickest copy would be the only coordinator.
-	isUnknown := func(m *member) bool {
+	isUnknown := func(m *hostState) bool {
 		return m.isWanted() && (m.visitedAt.IsZero() || (m.isBusy && m.err == nil && !m.isInstalled))
 	}
-	if !l.hasConnected && slices.ContainsFunc(l.state.Members, isUnknown) {
+	if !l.hasConnected && slices.ContainsFunc(l.state.Hosts, isUnknown) {
 		return false, nil
 	}
-	if time.Since(l.formedAt) < minFormInterval {
+	if time.Since(l.bootstrappedAt) < minBootstrapInterval {
 		return false, nil
 	}
 
-	chosen := chooseCoordinators(l.state.Members)
+	chosen := chooseCoordinators(l.state.Hosts)
 	if len(chosen) == 0 {
 		if l.hasConnected {
 			l.note("no host is left; the job continues from its newest checkpoint when one is added or comes back")
@@ -459,7 +504,7 @@ func (l *loop) form() (isFormed bool, err error) {
 		return false, nil
 	}
 
-	if err := l.state.nextInstance(l.cfg.Port, chosen); err != nil {
+	if err := l.state.nextInstance(l.cfg.Port, l.cfg.MaxWait, chosen); err != nil {
 		return false, err
 	}
 	next, err := l.state.dial()
@@ -477,12 +522,11 @@ func (l *loop) form() (isFormed bool, err error) {
 		previous.Close()
 	}
 
-	l.isObsolete = false
-	l.formedAt = time.Now()
-	l.answeredAt = l.formedAt
+	l.bootstrappedAt = time.Now()
+	l.answeredAt = l.bootstrappedAt
 	l.connectedAt = time.Time{}
 	l.askedAt = time.Time{}
-	for _, m := range l.state.Members {
+	for _, m := range l.state.Hosts {
 		m.isCurrent = false
 		m.visitSoon()
 	}
@@ -499,14 +543,14 @@ func (l *loop) form() (isFormed bool, err error) {
 // startVisits begins a visit to each host that needs one. leader is nil if none answers.
 func (l *loop) startVisits(ctx context.Context, leader *leaderView) error {
 	now := time.Now()
-	l.state.Members = slices.DeleteFunc(l.state.Members, func(m *member) bool {
+	l.state.Hosts = slices.DeleteFunc(l.state.Hosts, func(m *hostState) bool {
 		// After MaxWait, a daemon that cannot be reached has expired.
 		mayRun := m.Started > 0 && now.Sub(m.removedAt) < l.cfg.MaxWait
 		return m.line == nil && !m.isBusy && !mayRun
 	})
 
 	var visits []*visit
-	for _, m := range l.state.Members {
+	for _, m := range l.state.Hosts {
 		if m.line != nil && m.Started == 0 && !m.isBusy {
 			m.Host = *m.line
 		}
@@ -538,9 +582,9 @@ func (l *loop) startVisits(ctx context.Context, leader *leaderView) error {
 		return err
 	}
 	for _, v := range visits {
-		v.member.isBusy = true
+		v.hostState.isBusy = true
 		l.visiting.Go(func() {
-			l.carryOut(ctx, v)
+			l.execute(ctx, v)
 			l.visits <- v
 		})
 	}
@@ -548,12 +592,12 @@ func (l *loop) startVisits(ctx context.Context, leader *leaderView) error {
 }
 
 // nextVisit returns the visit that a host needs now.
-func (l *loop) nextVisit(ctx context.Context, m *member, leader *leaderView) (*visit, error) {
+func (l *loop) nextVisit(ctx context.Context, m *hostState, leader *leaderView) (*visit, error) {
 	instance := l.state.Instance.Number
 	isCoordinator := l.state.isCoordinator(m) && m.Started == instance
 
 	if !m.isWanted() {
-		isNeeded := isCoordinator && !l.isObsolete && (leader == nil || willLoseMajority(l.state, leader.hearsCoordinator))
+		isNeeded := isCoordinator && !l.state.IsObsolete && (leader == nil || willLoseMajority(l.state, leader.hearsCoordinator))
 		if isNeeded {
 			return l.newVisit(m, daemon.Inspect), nil
 		}
@@ -564,24 +608,22 @@ func (l *loop) nextVisit(ctx context.Context, m *member, leader *leaderView) (*v
 		}
 
 		v := l.newVisit(m, daemon.Stop)
-		if l.isObsolete {
+		if l.state.IsObsolete {
 			v.request.Action = daemon.Discard
 		}
 		return v, nil
 	}
 
-	// A coordinator that is started again has an empty ledger, so it needs a leader that admits it.
-	isReady := instance > 0 && !l.isObsolete && m.isInstalled && !m.status.Leaving
-	if isReady && !l.state.isSpare(m) && (leader != nil || !isCoordinator) {
+	// A coordinator that is started again has an empty ledger, so it needs another one that admits it.
+	canBeAdmitted := leader != nil && len(l.state.Coordinators) > 1
+	isReady := len(l.state.Coordinators) > 0 && !l.state.IsObsolete && m.isInstalled && !m.status.Leaving
+	if isReady && !l.state.isStandby(m) && (canBeAdmitted || !isCoordinator) {
 		m.Started = instance
 		return l.startVisit(m)
 	}
 
-	if isReady && l.state.isSpare(m) {
-		l.noteHost(m, fmt.Sprintf("host %s stands by, and gets a coordinator when the present ones are replaced", m.Host.Name))
-		if m.Started > 0 {
-			return l.newVisit(m, daemon.Stop), nil
-		}
+	if isReady && l.state.isStandby(m) && m.Started > 0 {
+		return l.newVisit(m, daemon.Stop), nil
 	}
 
 	v := l.newVisit(m, daemon.Inspect)
@@ -603,10 +645,10 @@ func (l *loop) collectVisits() {
 
 // endVisit takes the outcome of a visit that startVisits has begun.
 func (l *loop) endVisit(v *visit) {
-	m := v.member
+	m := v.hostState
 	m.isBusy = false
 	m.Program = v.program
-	m.attachment = v.attachment
+	m.foreground = v.foreground
 	m.backOff(time.Now())
 	l.record(v)
 
@@ -621,7 +663,9 @@ func (l *loop) endVisit(v *visit) {
 	case action == daemon.Start:
 		m.isCurrent = v.status.Running
 		m.isInstalled = v.status.Running
-	case action != daemon.Inspect && !v.status.Running:
+	case action == daemon.Inspect:
+		m.isCurrent = m.runs(l.state.Instance)
+	case !v.status.Running:
 		m.Started = 0
 		m.isCurrent = false
 		m.visitSoon()
@@ -633,7 +677,7 @@ func (l *loop) endVisit(v *visit) {
 
 // record stores what a visit has found, and tells the user what is wrong.
 func (l *loop) record(v *visit) {
-	m := v.member
+	m := v.hostState
 	if v.status.Failure != "" {
 		m.failure = v.status.Failure
 		l.noteHost(m, fmt.Sprintf("host %s: %s (log: %s)", m.Host.Name, m.failure, v.log))
@@ -649,7 +693,7 @@ func (l *loop) record(v *visit) {
 		m.isInstalled = false
 
 		// If no host works at the start, the errors are returned instead.
-		isReturned := !l.hasConnected && len(only(l.state.Members, (*member).isWanted)) == 1
+		isReturned := !l.hasConnected && len(only(l.state.Hosts, (*hostState).isWanted)) == 1
 		if m.isWanted() && !isReturned {
 			l.noteHost(m, v.err.Error()+"; it is skipped, and tried again")
 		}
@@ -669,7 +713,7 @@ func (l *loop) record(v *visit) {
 }
 
 // noteJoined records that a host works, so that its next problem is reported, and handled at once.
-func (l *loop) noteJoined(m *member) {
+func (l *loop) noteJoined(m *hostState) {
 	if m.lastNote != "" {
 		l.cfg.Note(fmt.Sprintf("host %s has joined", m.Host.Name))
 	}
@@ -687,7 +731,7 @@ func (l *loop) note(text string) {
 }
 
 // noteHost tells the user about a host, unless that repeats the last message about it.
-func (l *loop) noteHost(m *member, text string) {
+func (l *loop) noteHost(m *hostState, text string) {
 	if text != m.lastNote {
 		m.lastNote = text
 		l.cfg.Note(text)

@@ -22,8 +22,9 @@ func newLoop(t *testing.T, hosts ...Host) *loop {
 	t.Cleanup(c.Detach)
 
 	s := c.loop.state
-	s.Members = withHosts(nil, hosts, time.Now())
-	if err := s.nextInstance(7400, s.Members[:1]); err != nil {
+	c.loop.listed = hosts
+	s.Hosts = withHosts(nil, hosts, time.Now())
+	if err := s.nextInstance(7400, time.Hour, s.Hosts[:1]); err != nil {
 		t.Fatal(err)
 	}
 	return c.loop
@@ -32,9 +33,10 @@ func newLoop(t *testing.T, hosts ...Host) *loop {
 func TestOnlyAWholeHostFileChangesTheHosts(t *testing.T) {
 	l := newLoop(t, Host{Name: "a"}, Host{Name: "b"})
 	l.hostFile = filepath.Join(t.TempDir(), "hosts")
-	for _, m := range l.state.Members {
+	for _, m := range l.state.Hosts {
 		m.visitedAt = time.Now()
 		m.isInstalled = true
+		m.Started = 1
 	}
 
 	for _, tt := range []struct{ text, want string }{
@@ -56,7 +58,7 @@ func TestOnlyAWholeHostFileChangesTheHosts(t *testing.T) {
 		l.rereadHosts()
 
 		var wanted []string
-		for _, m := range only(l.state.Members, (*member).isWanted) {
+		for _, m := range only(l.state.Hosts, (*hostState).isWanted) {
 			wanted = append(wanted, m.Host.Name)
 		}
 		if got := strings.Join(wanted, " "); got != tt.want {
@@ -67,11 +69,11 @@ func TestOnlyAWholeHostFileChangesTheHosts(t *testing.T) {
 
 func TestAHostIsStartedWithItsMappedPortsAndItsOwnToken(t *testing.T) {
 	l := newLoop(t, Host{Name: "root@alias", Address: "203.0.113.7", Ports: [3]int{40100, 40231, 40017}}, Host{Name: "alias"})
-	l.state.Members[0].clockAhead = 3 * time.Hour
+	l.state.Hosts[0].clockAhead = 3 * time.Hour
 
 	var configs []*daemon.Config
 	var tokens []pki.Token
-	for _, m := range l.state.Members {
+	for _, m := range l.state.Hosts {
 		v, err := l.startVisit(m)
 		if err != nil {
 			t.Fatal(err)

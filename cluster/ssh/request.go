@@ -60,16 +60,16 @@ func readReply(r io.Reader) (s daemon.Status, _ error) {
 	}
 }
 
-// attachment is the local process of an attached daemon, such as srun. The daemon stops when this process ends, even by SIGKILL.
-type attachment struct {
+// foreground is the local process of a daemon in the foreground, such as srun. The daemon stops when this process ends, even by SIGKILL.
+type foreground struct {
 	host  Host
 	stdin io.Closer
 	done  chan struct{} // closed when the process has ended
 	err   error         // why it has failed, once done is closed
 }
 
-// attach is like send, but keeps the connection open. The attachment is nil unless the request has started a daemon.
-func attach(ctx context.Context, runner Runner, v *visit) (daemon.Status, *attachment, error) {
+// startInForeground is like send, but keeps the connection open. The foreground is nil unless the request has started a daemon.
+func startInForeground(ctx context.Context, runner Runner, v *visit) (daemon.Status, *foreground, error) {
 	// A start that finds a daemon would end at once, so find out first whether it will.
 	inspection := *v
 	inspection.request = daemon.Request{Action: daemon.Inspect, Dir: v.request.Dir, Instance: v.request.Instance}
@@ -106,7 +106,7 @@ func attach(ctx context.Context, runner Runner, v *visit) (daemon.Status, *attac
 	status, replyErr := readReply(stdout)
 	stopKilling()
 
-	a := &attachment{host: v.host, stdin: stdin, done: make(chan struct{})}
+	a := &foreground{host: v.host, stdin: stdin, done: make(chan struct{})}
 	go func() {
 		defer close(a.done)
 		a.err = errors.Join(cmd.Wait(), log.Close())
@@ -125,7 +125,7 @@ func attach(ctx context.Context, runner Runner, v *visit) (daemon.Status, *attac
 }
 
 // close stops the daemon, and waits until it has removed its files.
-func (a *attachment) close(ctx context.Context) error {
+func (a *foreground) close(ctx context.Context) error {
 	_ = a.stdin.Close() // It is closed already if the process has ended.
 
 	select {

@@ -19,8 +19,8 @@ type Runner interface {
 	// its standard input to the script.
 	Command(h Host, script string) []string
 
-	// IsAttached reports whether a host's processes must end with the command that has started them.
-	IsAttached() bool
+	// NeedsForeground reports whether a host's processes must end with the command that has started them.
+	NeedsForeground() bool
 }
 
 // SSH runs commands over OpenSSH, with the user's own configuration, keys and agent.
@@ -41,8 +41,8 @@ func (s SSH) Command(h Host, script string) []string {
 	return slices.Concat(s.Program, options, []string{h.Name, "sh -c " + shellescape.Quote(script)})
 }
 
-// IsAttached implements Runner.
-func (SSH) IsAttached() bool { return false }
+// NeedsForeground implements Runner.
+func (SSH) NeedsForeground() bool { return false }
 
 // Srun runs commands inside a Slurm allocation.
 type Srun struct{ Program []string } // srun and its options
@@ -53,8 +53,8 @@ func (s Srun) Command(h Host, script string) []string {
 	return slices.Concat(s.Program, options, []string{"sh", "-c", script})
 }
 
-// IsAttached implements Runner. The processes remain steps of the allocation.
-func (Srun) IsAttached() bool { return true }
+// NeedsForeground implements Runner. The processes remain steps of the allocation.
+func (Srun) NeedsForeground() bool { return true }
 
 // ErrHostKey means that ssh does not trust a host's key.
 var ErrHostKey = errors.New("ssh refuses its host key")

@@ -25,18 +25,20 @@ import (
 // state is what this machine must know to attach to a cluster. It is stored with the cluster's keys, in a directory that is private
 // to the user. That is not the run's directory, which users copy and publish.
 type state struct {
-	Instance     daemon.Instance `json:"instance"` // its Number is 0 until there are coordinators
+	Instance     daemon.Instance `json:"instance"` // the current one, or the last one if there are no Coordinators
 	Port         int             `json:"port"`
-	Coordinators []seat          `json:"coordinators"`
-	Members      []*member       `json:"members"`   // in the order of the host file
+	MaxWait      time.Duration   `json:"max_wait"`
+	Coordinators []voter         `json:"coordinators"`
+	Hosts        []*hostState    `json:"hosts"`     // in the order of the host file
+	IsObsolete   bool            `json:"obsolete"`  // whether the coordinators must be replaced
 	MayHaveJob   bool            `json:"submitted"` // whether the job was sent to these coordinators
 
 	dir  string
 	lock *flock.Flock
 }
 
-// seat is a coordinator of the current instance.
-type seat struct {
+// voter is a coordinator of the current instance.
+type voter struct {
 	Machine string `json:"machine"`
 	Address string `json:"address"` // host:port
 }
@@ -53,9 +55,12 @@ func clusterName(store string, id job.ID) string {
 	return fmt.Sprintf("%s-%.4x", id, sha256.Sum256([]byte(store)))
 }
 
-// stateDir returns the directory of a cluster's state. An attached cluster ends with this process, so its directory is temporary.
+// dirPrefix begins the name of the cluster's directory on each host.
+func (c Config) dirPrefix() string { return daemon.DirPrefix + clusterName(c.Store, c.Job) + "-" }
+
+// stateDir returns the directory of a cluster's state. A cluster in the foreground ends with this process, so its directory is temporary.
 func (c Config) stateDir() (string, error) {
-	if c.Runner.IsAttached() {
+	if c.Runner.NeedsForeground() {
 		return os.MkdirTemp("", "carillon-launch-")
 	}
 
@@ -118,7 +123,7 @@ func (s *state) keyPath(instance int, name string) string {
 
 // nextInstance creates the keys of new coordinators, and saves them as the current ones. Each instance has its own certificate
 // authority, so that the processes of an earlier one cannot connect to it.
-func (s *state) nextInstance(port int, coordinators []*member) error {
+func (s *state) nextInstance(port int, maxWait time.Duration, coordinators []*hostState) error {
 	previous := s.Instance.Number
 	next := previous + 1
 
@@ -137,31 +142,33 @@ func (s *state) nextInstance(port int, coordinators []*member) error {
 		return err
 	}
 
-	var seats []seat
+	var voters []voter
 	for _, m := range coordinators {
 		name := pki.Name{Role: pki.Coordinator, Name: m.Machine}
 		if err := authority.Issue(name, certLifetime, s.keyPath(next, name.String())); err != nil {
 			return err
 		}
-		seats = append(seats, seat{Machine: m.Machine, Address: m.Host.publicAddress(port, coordinatorPort)})
+		voters = append(voters, voter{Machine: m.Machine, Address: m.Host.publicAddress(port, coordinatorPort)})
 	}
 
 	s.Instance.Number = next
 	s.Port = port
-	s.Coordinators = seats
+	s.Coordinators = voters
+	s.IsObsolete = false
 	s.MayHaveJob = false
+	s.MaxWait = maxWait
 	if err := s.save(); err != nil {
 		return err
 	}
 	return os.RemoveAll(s.keyPath(previous, ""))
 }
 
-func (s *state) isCoordinator(m *member) bool {
-	return slices.ContainsFunc(s.Coordinators, func(c seat) bool { return c.Machine == m.Machine })
+func (s *state) isCoordinator(m *hostState) bool {
+	return slices.ContainsFunc(s.Coordinators, func(c voter) bool { return c.Machine == m.Machine })
 }
 
-// isSpare reports whether a host has nothing to run, because it does not train, and others are the coordinators.
-func (s *state) isSpare(m *member) bool { return !m.trains() && !s.isCoordinator(m) }
+// isStandby reports whether a host has nothing to run, because it does not train, and others are the coordinators.
+func (s *state) isStandby(m *hostState) bool { return !m.trains() && !s.isCoordinator(m) }
 
 // addresses returns the coordinators' addresses, as host:port.
 func (s *state) addresses() (all []string) {
@@ -178,7 +185,7 @@ func (s *state) dial() (*client.Client, error) {
 }
 
 // coordinatorFiles returns the content of a coordinator's certificates and keys, by file name.
-func (s *state) coordinatorFiles(m *member) (map[string][]byte, error) {
+func (s *state) coordinatorFiles(m *hostState) (map[string][]byte, error) {
 	dir := s.keyPath(s.Instance.Number, pki.Name{Role: pki.Coordinator, Name: m.Machine}.String())
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -205,7 +212,7 @@ func (s *state) issueToken() (string, error) {
 	}
 
 	var ahead time.Duration
-	for _, m := range s.Members {
+	for _, m := range s.Hosts {
 		if s.isCoordinator(m) {
 			ahead = max(ahead, m.clockAhead)
 		}

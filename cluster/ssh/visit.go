@@ -18,14 +18,14 @@ import (
 
 // visit is one request to a host. It runs beside the loop, so it has its own copy of what it needs.
 type visit struct {
-	member  *member // only the loop may use it
-	host    Host
-	request daemon.Request
-	log     string // the local file for the daemon's log
+	hostState *hostState // only the loop may use it
+	host      Host
+	request   daemon.Request
+	log       string // the local file for the daemon's log
 
 	installs   bool // whether the program is copied first, unless it is there
 	program    string
-	attachment *attachment
+	foreground *foreground
 
 	// These fields are the outcome.
 	began  time.Time
@@ -36,36 +36,41 @@ type visit struct {
 // requestTimeout limits a request, but not the copying of the program. A daemon that does not exit takes most of it.
 const requestTimeout = 45 * time.Second
 
-func (l *loop) newVisit(m *member, action daemon.Action) *visit {
+func withRequestTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, requestTimeout, fmt.Errorf("no answer within %v", requestTimeout))
+}
+
+func (l *loop) newVisit(m *hostState, action daemon.Action) *visit {
 	return &visit{
-		member: m,
-		host:   m.Host,
+		hostState: m,
+		host:      m.Host,
 		request: daemon.Request{
 			Action:   action,
-			Dir:      daemon.DirPrefix + clusterName(l.cfg.Store, l.cfg.Job) + "-" + m.Machine,
+			Dir:      l.cfg.dirPrefix() + m.Machine,
 			Instance: l.state.Instance,
 
 			Credentials: l.cfg.Credentials,
 		},
 		log:        filepath.Join(l.cfg.LogDir, m.Machine+".log"),
 		program:    m.Program,
-		attachment: m.attachment,
+		foreground: m.foreground,
 		began:      time.Now(),
 	}
 }
 
 // startVisit returns a visit that starts a host's daemon, unless it runs.
-func (l *loop) startVisit(m *member) (*visit, error) {
+func (l *loop) startVisit(m *hostState) (*visit, error) {
 	port := l.state.Port
 	cfg := &daemon.Config{
 		Machine:      m.Machine,
 		Coordinators: l.state.addresses(),
-		MaxWait:      l.cfg.MaxWait,
+		MaxWait:      l.state.MaxWait,
+		Spot:         l.cfg.Spot,
 		Env:          l.cfg.Env,
-		Attached:     l.cfg.Runner.IsAttached(),
+		Foreground:   l.cfg.Runner.NeedsForeground(),
 	}
 
-	if i := slices.IndexFunc(l.state.Coordinators, func(c seat) bool { return c.Machine == m.Machine }); i >= 0 {
+	if i := slices.IndexFunc(l.state.Coordinators, func(c voter) bool { return c.Machine == m.Machine }); i >= 0 {
 		files, err := l.state.coordinatorFiles(m)
 		if err != nil {
 			return nil, err
@@ -97,7 +102,6 @@ func (l *loop) startVisit(m *member) (*visit, error) {
 			Advertise:     m.Host.publicAddress(port, nodePort),
 			Token:         token,
 			Devices:       devices,
-			Spot:          l.cfg.Spot,
 			Offline:       l.cfg.Offline,
 			AllowPrograms: l.cfg.AllowPrograms,
 		}
@@ -108,8 +112,8 @@ func (l *loop) startVisit(m *member) (*visit, error) {
 	return v, nil
 }
 
-// carryOut runs the visit, and records its outcome in v. It uses only those fields of l that never change.
-func (l *loop) carryOut(ctx context.Context, v *visit) {
+// execute runs the visit, and records its outcome in v. It uses only those fields of l that never change.
+func (l *loop) execute(ctx context.Context, v *visit) {
 	if v.installs {
 		program, err := l.cfg.installProgram(ctx, v.host, l.programs, l.progress)
 		if err != nil {
@@ -124,17 +128,17 @@ func (l *loop) carryOut(ctx context.Context, v *visit) {
 	if v.request.Action == daemon.Start {
 		ctx = context.WithoutCancel(ctx)
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, fmt.Errorf("no answer within %v", requestTimeout))
+	ctx, cancel := withRequestTimeout(ctx)
 	defer cancel()
 
 	switch action := v.request.Action; {
-	case action == daemon.Start && v.request.Config.Attached:
-		var started *attachment
-		v.status, started, v.err = attach(ctx, l.cfg.Runner, v)
-		v.attachment = cmp.Or(started, v.attachment)
-	case action == daemon.Discard && v.attachment != nil:
+	case action == daemon.Start && v.request.Config.Foreground:
+		var started *foreground
+		v.status, started, v.err = startInForeground(ctx, l.cfg.Runner, v)
+		v.foreground = cmp.Or(started, v.foreground)
+	case action == daemon.Discard && v.foreground != nil:
 		// Slurm starts no new step in a job that is ending.
-		v.err = v.attachment.close(ctx)
+		v.err = v.foreground.close(ctx)
 	default:
 		v.status, v.err = send(ctx, l.cfg.Runner, v)
 	}
@@ -144,14 +148,14 @@ func (l *loop) carryOut(ctx context.Context, v *visit) {
 	}
 }
 
-// carryOutAll sends an action to all hosts that have the program, and waits for them.
-func (l *loop) carryOutAll(ctx context.Context, action daemon.Action) (visits []*visit) {
+// executeAll sends an action to all hosts that have the program, and waits for them.
+func (l *loop) executeAll(ctx context.Context, action daemon.Action) (visits []*visit) {
 	var all sync.WaitGroup
-	for _, m := range l.state.Members {
+	for _, m := range l.state.Hosts {
 		if m.Program != "" {
 			v := l.newVisit(m, action)
 			visits = append(visits, v)
-			all.Go(func() { l.carryOut(ctx, v) })
+			all.Go(func() { l.execute(ctx, v) })
 		}
 	}
 

@@ -187,12 +187,17 @@ func (s *Store) reloadCredentials(r minio.ErrorResponse) (haveChanged bool) {
 	const inFlight = 10 * time.Second
 
 	c := s.sources
-	hasExpired := saysExpired(r) || (mayMeanExpired(r) && c.hasWorked.Load())
-	c.skipsSession.Store(c.usesSession.Load() && hasExpired)
+	hasJustChanged := func() bool { return time.Since(time.Unix(0, c.changedAt.Load())) < inFlight }
+
+	// Such a refusal says nothing about the new credentials.
+	if !hasJustChanged() {
+		hasExpired := saysExpired(r) || (mayMeanExpired(r) && c.hasWorked.Load())
+		c.skipsSession.Store(c.usesSession.Load() && hasExpired)
+	}
 
 	s.credentials.Expire()
 	_, _ = s.credentials.GetWithContext(nil) // The next request reports an error.
-	return time.Since(time.Unix(0, c.changedAt.Load())) < inFlight
+	return hasJustChanged()
 }
 
 // saysExpired reports whether r says that a session token is no longer valid.

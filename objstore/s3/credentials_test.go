@@ -238,6 +238,10 @@ func TestAnExpiredSessionTokenDoesNotHideTheRole(t *testing.T) {
 				t.Fatal("the first request was not refused")
 			}
 
+			// A concurrent request with the same token is refused later.
+			n.expect(http.MethodDelete, answers(tt.status, tt.code))
+			_ = s.Remove(t.Context(), "x")
+
 			// The real server knows only the role's key.
 			if err := s.Remove(t.Context(), "x"); (err == nil) != tt.usesRole {
 				t.Errorf("the second request: %v; want the role to be used: %v", err, tt.usesRole)

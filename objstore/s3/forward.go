@@ -19,8 +19,13 @@ const ForwardedEnv = "CARILLON_FORWARDED_CREDENTIALS"
 // Forward returns the credentials in this process's environment as the content of a file, or nil if there are none. isTemporary
 // says that they have a session token, as after an SSO login.
 func Forward() (file []byte, isTemporary bool) {
-	v, err := (&credentials.EnvAWS{}).RetrieveWithCredContext(nil)
-	if err != nil || v.AccessKeyID == "" {
+	v := credentials.Value{
+		AccessKeyID:     os.Getenv("AWS_ACCESS_KEY_ID"),
+		SecretAccessKey: os.Getenv("AWS_SECRET_ACCESS_KEY"),
+		SessionToken:    os.Getenv("AWS_SESSION_TOKEN"),
+		SignerType:      credentials.SignatureV4,
+	}
+	if v.AccessKeyID == "" {
 		return nil, false
 	}
 

@@ -293,10 +293,11 @@ func (r *rental) leftovers() (all []string) {
 	return all
 }
 
-// checkClean checks that neither the hosts nor the laptop have anything of the cluster.
+// checkClean checks that neither the hosts nor the laptop have a process, a key or data of the cluster.
 func (r *rental) checkClean() {
 	r.t.Helper()
-	if left := append(r.leftovers(), testtool.NamesIn(r.t, r.path("keys", "carillon", "launch"))...); len(left) > 0 {
+	keys, _ := filepath.Glob(r.path("keys", "carillon", "launch", "*", "keys*"))
+	if left := append(r.leftovers(), keys...); len(left) > 0 {
 		r.t.Errorf("left behind: %s", strings.Join(left, "; "))
 	}
 }

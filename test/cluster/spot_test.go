@@ -90,6 +90,15 @@ func (r *rental) readRecipe() string {
 	return string(text)
 }
 
+// hasJobEnded reports whether a host has heard of the job's end.
+func (r *rental) hasJobEnded(name string) bool {
+	files, _ := filepath.Glob(r.path(name, "tmp", "*", "status"))
+	return slices.ContainsFunc(files, func(file string) bool {
+		text, _ := os.ReadFile(file)
+		return strings.Contains(string(text), "has_job_ended")
+	})
+}
+
 // The cluster of the first job still waits for its cleanup, and holds the ports.
 func TestTheNextJobNeedNotWaitForTheCleanup(t *testing.T) {
 	r := rent(t, "h1")
@@ -97,11 +106,7 @@ func TestTheNextJobNeedNotWaitForTheCleanup(t *testing.T) {
 	r.awaitExit(0)
 	r.job = nil
 
-	r.await("the end of the first job", func() bool {
-		files, _ := filepath.Glob(r.path("h1", "tmp", "*", "status"))
-		text, _ := os.ReadFile(files[0])
-		return strings.Contains(string(text), "has_job_ended")
-	})
+	r.await("the end of the first job", func() bool { return r.hasJobEnded("h1") })
 
 	r.launch(5)
 	r.awaitExit(0)
@@ -201,6 +206,61 @@ func TestADepartingCoordinatorLosesNoStep(t *testing.T) {
 		t.Error("steps were lost")
 	}
 	r.finish()
+}
+
+func TestAJobMovesToAStableHostAndLeavesItAtItsNotice(t *testing.T) {
+	r := rent(t, "h1", "h2")
+	r.list("h1")
+	r.recipe = append(r.recipe, fmt.Sprint("--set=save_steps=", endless))
+	r.launch(endless)
+	r.awaitStepOn(1)
+
+	r.list("h1", "h2 role=coordinator")
+	r.awaitSaying("starting a coordinator on h2")
+	r.awaitSaying("roster 2.1")
+
+	r.notify("h2")
+	r.awaitSaying("roster 3.1")
+	if r.hasSaid(repeatsSteps) {
+		t.Error("steps were lost")
+	}
+	r.finish()
+}
+
+// The hosts clean up and are given back while the laptop is offline.
+func TestLaunchFindsTheResultAfterAnOutage(t *testing.T) {
+	const steps = 60
+	r := rent(t, "h1")
+	r.launch(steps)
+	r.awaitStepOn(1)
+
+	r.connect("laptop", link{cut: true})
+	r.await("the job's end in the store", func() bool {
+		history, _ := filepath.Glob(r.path("bucket", "team", "jobs", "*", "history", "*", "*"))
+		return len(history) > 0 && r.hasJobEnded("h1")
+	})
+	r.switchOff("h1")
+
+	r.connect("laptop", link{})
+	r.checkResult(steps)
+}
+
+// Three coordinators and their nodes reach each other through forwarded ports.
+func TestLaunchThroughMappedPorts(t *testing.T) {
+	r := rent(t, "h1", "h2", "h3")
+
+	var lines []string
+	for _, name := range names("h1,h2,h3") {
+		r.hosts[name].run(t, "ports-"+name, nil, nil, "ssh", "-F", r.path("ssh_config"), "-gN",
+			"-L40100:127.0.0.1:7400", "-L40231:127.0.0.1:7401", "-L40017:127.0.0.1:7402", "127.0.0.1")
+		lines = append(lines, fmt.Sprintf("%s address=%s ports=40100,40231,40017", name, r.hosts[name].ip))
+	}
+	r.list(lines...)
+
+	r.launch(20)
+	if res := r.checkResult(20); !strings.Contains(res.Rosters[0], "3 nodes") {
+		t.Errorf("the rosters are %q", res.Rosters)
+	}
 }
 
 func TestEachHostIsReplacedInTurn(t *testing.T) {

@@ -310,7 +310,7 @@ var mutants = []mutant{
 		"v.maxWait == 0 ||", "true ||",
 		[]string{"test/sim TestTemporaryClusterWaitsAndThenEndsWithTheCause"}},
 	{"launch-replaces-its-coordinators", "the laptop's silence suffices", "cluster/ssh/quorum.go",
-		"case anyHearsLeader(s.Members, s.Instance):", "case false:",
+		"case anyHearsLeader(s.Hosts, s.Instance):", "case false:",
 		[]string{"cluster/ssh TestCoordinatorsAreReplacedOnlyOnTheWordOfTheHosts"}},
 	{"launch-replaces-its-coordinators", "an earlier ledger claims HEAD back", "checkpoint/head.go",
 		"if supersedes(current.Ledger, claimant.Ledger) {", "if false {",

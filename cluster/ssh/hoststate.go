@@ -9,8 +9,8 @@ import (
 	"carillon/job"
 )
 
-// member is a host that is in the host file, or may still run a daemon. Its exported fields are stored.
-type member struct {
+// hostState is a host that is in the host file, or may still run a daemon. Its exported fields are stored.
+type hostState struct {
 	Host    Host   `json:"host"`    // the line with which the daemon is started
 	Machine string `json:"machine"` // its name in the cluster
 	Program string `json:"program"` // the program's path there; "" until it was copied
@@ -24,7 +24,7 @@ type member struct {
 	isCurrent   bool          // whether its daemon is known to have the current instance and credentials
 	nextVisit   time.Time     // the earliest time of the next visit
 	delay       time.Duration // the time between two visits, which grows until the host has joined
-	attachment  *attachment   // nil unless the runner is attached
+	foreground  *foreground   // nil unless the runner needs the foreground
 
 	// These fields are the outcome of the latest visit.
 	visitedAt  time.Time // when it began; zero if there was none
@@ -32,25 +32,28 @@ type member struct {
 	status     daemon.Status // of the latest visit without an error
 	clockAhead time.Duration // how far the host's clock is ahead of this machine's
 
-	failure  string // why its last daemon has ended; "" once another has joined
-	lastNote string // what the user was last told about the host
+	failure               string // why its last daemon has ended; "" once another has joined
+	hasFailedToCoordinate bool   // whether a coordinator was started there that never answered
+	lastNote              string // what the user was last told about the host
 }
 
 // isWanted reports whether the host file still has the line with which the host is started.
-func (m *member) isWanted() bool { return m.line != nil && *m.line == m.Host }
+func (m *hostState) isWanted() bool { return m.line != nil && *m.line == m.Host }
 
 // isDeparting reports whether the host is about to go.
-func (m *member) isDeparting() bool { return !m.isWanted() || m.status.Leaving }
+func (m *hostState) isDeparting() bool { return !m.isWanted() || m.status.Leaving }
 
 // isReachable reports whether the latest visit has succeeded.
-func (m *member) isReachable() bool { return !m.visitedAt.IsZero() && m.err == nil }
+func (m *hostState) isReachable() bool { return !m.visitedAt.IsZero() && m.err == nil }
 
 // runs reports whether the latest visit has found a daemon of an instance.
-func (m *member) runs(instance daemon.Instance) bool {
+func (m *hostState) runs(instance daemon.Instance) bool {
 	return m.isReachable() && m.status.Running && m.status.Instance == instance
 }
 
-func (m *member) trains() bool { return m.Host.Role != CoordinatorOnly }
+func (m *hostState) hasRole() bool { return m.Host.Role != "" }
+
+func (m *hostState) trains() bool { return m.Host.Role != CoordinatorOnly }
 
 // The time between two visits doubles from minVisitDelay. A host that was removed from the file is probably gone for good, so it is
 // tried less often.
@@ -61,7 +64,7 @@ const (
 )
 
 // backOff schedules the next visit.
-func (m *member) backOff(now time.Time) {
+func (m *hostState) backOff(now time.Time) {
 	limit := maxVisitDelay
 	if m.line == nil {
 		limit = maxRemovedVisitDelay
@@ -72,21 +75,21 @@ func (m *member) backOff(now time.Time) {
 }
 
 // visitSoon lets the next visit begin at once.
-func (m *member) visitSoon() {
+func (m *hostState) visitSoon() {
 	m.delay = 0
 	m.nextVisit = time.Time{}
 }
 
-// withHosts returns the members for a new content of the host file. Those that it lacks come last.
-func withHosts(members []*member, hosts []Host, now time.Time) (next []*member) {
-	for _, h := range hosts {
-		i := slices.IndexFunc(members, func(m *member) bool { return m.Host.Name == h.Name })
+// withHosts returns the hosts for a new content of the host file. Those that it lacks come last.
+func withHosts(hosts []*hostState, lines []Host, now time.Time) (next []*hostState) {
+	for _, h := range lines {
+		i := slices.IndexFunc(hosts, func(m *hostState) bool { return m.Host.Name == h.Name })
 		if i < 0 {
-			members = append(members, &member{Host: h, Machine: machineName(h, members)})
-			i = len(members) - 1
+			hosts = append(hosts, &hostState{Host: h, Machine: machineName(h, hosts)})
+			i = len(hosts) - 1
 		}
 
-		m := members[i]
+		m := hosts[i]
 		if m.line == nil || *m.line != h {
 			m.visitSoon()
 		}
@@ -94,7 +97,7 @@ func withHosts(members []*member, hosts []Host, now time.Time) (next []*member) 
 		next = append(next, m)
 	}
 
-	for _, m := range members {
+	for _, m := range hosts {
 		if slices.Contains(next, m) {
 			continue
 		}
@@ -108,12 +111,12 @@ func withHosts(members []*member, hosts []Host, now time.Time) (next []*member) 
 	return next
 }
 
-// machineName returns a name for a new member that is like its host's, and valid in a certificate. 10.0.0.7 becomes 10-0-0-7.
-func machineName(h Host, others []*member) string {
+// machineName returns a name for a new host that is like its host's, and valid in a certificate. 10.0.0.7 becomes 10-0-0-7.
+func machineName(h Host, others []*hostState) string {
 	base := fmt.Sprintf("%.50s", job.IDFor(Host{Name: h.Name}.Addr()))
 
 	name := base
-	for n := 2; slices.ContainsFunc(others, func(m *member) bool { return m.Machine == name }); n++ {
+	for n := 2; slices.ContainsFunc(others, func(m *hostState) bool { return m.Machine == name }); n++ {
 		name = fmt.Sprint(base, "-", n)
 	}
 	return name
