@@ -32,9 +32,9 @@ type hostState struct {
 	status     daemon.Status // of the latest visit without an error
 	clockAhead time.Duration // how far the host's clock is ahead of this machine's
 
-	failure               string // why its last daemon has ended; "" once another has joined
-	hasFailedToCoordinate bool   // whether a coordinator was started there that never answered
-	lastNote              string // what the user was last told about the host
+	failure      string    // why its last daemon has ended; "" once another has joined
+	avoidedUntil time.Time // until when others are preferred as coordinators, because one there has never answered
+	lastNote     string    // what the user was last told about the host
 }
 
 // isWanted reports whether the host file still has the line with which the host is started.
@@ -50,6 +50,11 @@ func (m *hostState) isReachable() bool { return !m.visitedAt.IsZero() && m.err =
 func (m *hostState) runs(instance daemon.Instance) bool {
 	return m.isReachable() && m.status.Running && m.status.Instance == instance
 }
+
+// avoidTime is how long a host is avoided as a coordinator. The cause may be a closed port, or just an outage of the store.
+const avoidTime = time.Hour
+
+func (m *hostState) mayCoordinate(now time.Time) bool { return !now.Before(m.avoidedUntil) }
 
 func (m *hostState) hasRole() bool { return m.Host.Role != "" }
 

@@ -86,18 +86,18 @@ func willLoseMajority(s *state, isHeard func(*hostState) bool) bool {
 }
 
 // hasBetterCoordinators reports whether a host with a role could take over from coordinators that have none.
-func hasBetterCoordinators(s *state) bool {
-	isBetter := func(m *hostState) bool { return m.hasRole() && !m.hasFailedToCoordinate && m.failure == "" }
+func hasBetterCoordinators(s *state, now time.Time) bool {
+	isBetter := func(m *hostState) bool { return m.hasRole() && m.mayCoordinate(now) }
 	hasRoleNow := slices.ContainsFunc(only(s.Hosts, s.isCoordinator), (*hostState).hasRole)
-	return !hasRoleNow && slices.ContainsFunc(chooseCoordinators(s.Hosts), isBetter)
+	return !hasRoleNow && slices.ContainsFunc(chooseCoordinators(s.Hosts, now), isBetter)
 }
 
 // chooseCoordinators returns the hosts of new coordinators: three if there are as many, or else one, or none if no host is usable.
-// It avoids hosts whose daemon has failed, and otherwise prefers those with a role.
-func chooseCoordinators(hosts []*hostState) []*hostState {
+// It avoids hosts whose coordinator has lately failed to start, and otherwise prefers those with a role.
+func chooseCoordinators(hosts []*hostState, now time.Time) []*hostState {
 	usable := only(hosts, func(m *hostState) bool { return m.isReachable() && m.isInstalled && !m.isDeparting() })
 
-	hasNotFailed := func(m *hostState) bool { return m.failure == "" && !m.hasFailedToCoordinate }
+	hasNotFailed := func(m *hostState) bool { return m.mayCoordinate(now) }
 	for _, isPreferred := range []func(*hostState) bool{hasNotFailed, (*hostState).hasRole} {
 		if slices.ContainsFunc(usable, isPreferred) {
 			usable = only(usable, isPreferred)

@@ -41,10 +41,11 @@ func stateOf(coordinators int, words string) *state {
 		case "removed":
 			m.line = nil
 		case "failed":
-			m.failure = "the port is in use"
+			m.avoidedUntil = time.Now().Add(avoidTime)
 		case "stable":
 			h.Role = CoordinatorOnly
 			m.Host = h
+			m.failure = "it has restarted"
 		}
 
 		s.Hosts = append(s.Hosts, m)
@@ -103,15 +104,15 @@ func TestAJobMovesOnlyIfDeparturesWouldEndTheMajority(t *testing.T) {
 
 func TestAStableHostTakesOverOnce(t *testing.T) {
 	for hosts, want := range map[string]bool{"healthy healthy": false, "healthy stable": true, "stable stable": false} {
-		if got := hasBetterCoordinators(stateOf(1, hosts)); got != want {
+		if got := hasBetterCoordinators(stateOf(1, hosts), time.Now()); got != want {
 			t.Errorf("%s: %v; want %v", hosts, got, want)
 		}
 	}
 
 	s := stateOf(1, "healthy stable")
-	s.Hosts[1].hasFailedToCoordinate = true
-	if hasBetterCoordinators(s) {
-		t.Error("a host whose coordinator has never answered is tried again")
+	s.Hosts[1].avoidedUntil = time.Now().Add(avoidTime)
+	if hasBetterCoordinators(s, time.Now()) {
+		t.Error("a host whose coordinator has never answered is tried again at once")
 	}
 }
 
@@ -126,7 +127,7 @@ func TestChooseCoordinators(t *testing.T) {
 		"unreachable notified":                     "",
 	} {
 		got := ""
-		for _, m := range chooseCoordinators(stateOf(0, hosts).Hosts) {
+		for _, m := range chooseCoordinators(stateOf(0, hosts).Hosts, time.Now()) {
 			got += m.Machine
 		}
 		if got != want {
