@@ -81,7 +81,7 @@ func newRental(t *testing.T) *rental {
 		r.hostEnv = "CARILLON_FAKEGPU_FAILS=0@1:slow"
 		t.Parallel()
 	} else {
-		r.recipe = []string{"recipes/demo.yaml"}
+		r.recipe = []string{"recipes/demo.yaml", "--set=eval_steps=40"} // The default depends on max_steps, and is in the digest.
 		r.backend = "cpu"
 	}
 
