@@ -133,7 +133,7 @@ func (c Config) installProgram(ctx context.Context, h Host, all programs, progre
 	}
 	progress.add(0, info.Size())
 
-	script := fmt.Sprintf(`program="%s"; size=%d; %s`, p.remotePath(), info.Size(), oneLine(installScript))
+	script := fmt.Sprintf(`program="%s"; size=%d; patience=%d; %s`, p.remotePath(), info.Size(), copyPatience, oneLine(installScript))
 	_, err = runScript(ctx, c.Runner, h, script, io.TeeReader(f, progress))
 	if sent, seekErr := f.Seek(0, io.SeekCurrent); err != nil && seekErr == nil {
 		progress.add(-sent, -info.Size()) // The next attempt starts again.
@@ -141,15 +141,25 @@ func (c Config) installProgram(ctx context.Context, h Host, all programs, progre
 	return p.remotePath(), err
 }
 
+// copyPatience is how many seconds a copy may make no progress.
+const copyPatience = 60
+
 // installScript writes its standard input to $program, if that has $size bytes. A broken connection looks like the end of
-// the input. The script removes its partial file, and those that a host's crash has left an hour ago or earlier.
+// the input. The script removes its partial file, and those that a host's crash has left an hour ago or earlier. It gives up after
+// $patience seconds without data, because the host may not notice for hours that this machine has gone offline.
 const installScript = `set -e
 mkdir -p "$(dirname "$program")"
 find "$(dirname "$program")" -name 'carillon-*.partial' -mmin +60 -exec rm -f {} + || true
 partial="$program.$$.partial"
 trap 'rm -f "$partial"' EXIT
 trap 'exit 1' HUP INT TERM PIPE
-cat >"$partial"
+: >"$partial"
+exec 3<&0
+cat <&3 >"$partial" & copy=$!
+idle=0
+while [ $idle -lt "$patience" ] && kill -0 $copy 2>/dev/null; do before=$(wc -c <"$partial"); sleep 1
+if [ $(wc -c <"$partial") -eq $before ]; then idle=$((idle + 1)); else idle=0; fi; done
+kill $copy 2>/dev/null || true
 [ $(wc -c <"$partial") -eq "$size" ] || { echo "the copy of the program is incomplete" >&2; exit 1; }
 chmod 755 "$partial"
 mv "$partial" "$program"

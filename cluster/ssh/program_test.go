@@ -110,6 +110,21 @@ func TestACopyIsWholeOrAbsent(t *testing.T) {
 	}
 }
 
+func TestAHostGivesUpACopyThatHasStalled(t *testing.T) {
+	dir := t.TempDir()
+	cmd := testtool.Command(t, "sh", "-c", `program="$0/carillon-x"; size=9; patience=1; `+oneLine(installScript), dir)
+
+	// The input stays open, as when the sender has vanished.
+	if _, err := cmd.StdinPipe(); err != nil {
+		t.Fatal(err)
+	}
+
+	out, err := cmd.CombinedOutput()
+	if left := testtool.NamesIn(t, dir); err == nil || !strings.Contains(string(out), "incomplete") || left != nil {
+		t.Errorf("the script has ended with %v and %q, and leaves %q", err, out, left)
+	}
+}
+
 func TestAFailedConnectionDiffersFromAFailedScript(t *testing.T) {
 	for status, want := range map[string]bool{"255": true, "1": false} {
 		runner := SSH{Program: []string{"sh", "-c", "echo the reason >&2; exit " + status}}
