@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"flag"
@@ -336,12 +337,9 @@ func TestClusterMakesTheSameBits(t *testing.T) {
 	c := start(t)
 	mock := testtool.Build(t, "github.com/aws/amazon-ec2-metadata-mock", "cmd/ec2-metadata-mock")
 
-	recipe := []string{"recipes/demo.yaml", "--json"}
-	last := 160
-	if *steps > 0 {
-		last = *steps
-		recipe = append(recipe, "--set", fmt.Sprintf("max_steps=%d", last))
-	}
+	// Training continues during the three elections, and the job must outlast them.
+	last := cmp.Or(*steps, 320)
+	recipe := []string{"recipes/demo.yaml", "--json", "--set", fmt.Sprintf("max_steps=%d", last)}
 	percentOfSteps := func(percent int) uint64 { return uint64(last * percent / 100) }
 
 	for _, name := range []string{"n1", "n3", "n4"} {

@@ -55,6 +55,7 @@ func newRental(t *testing.T) *rental {
 	if !*full && *python == "" {
 		t.Skip("with -cluster only (make e2e SUITE=cluster)")
 	}
+	testtool.CatchHangup()
 
 	r := &rental{cluster: &cluster{t: t, dir: t.TempDir(), running: map[string]*process{}}}
 	r.sshd = r.prepareSSH()

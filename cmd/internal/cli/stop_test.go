@@ -6,7 +6,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -58,14 +57,6 @@ func (r *training) path(name string) string { return filepath.Join(r.Dir, name) 
 func (r *training) write(name, text string) {
 	if err := os.WriteFile(r.path(name), []byte(text), 0o644); err != nil {
 		r.t.Fatal(err)
-	}
-}
-
-// catchHangup lets child processes get SIGHUP even under nohup. A child inherits that a signal is ignored, but not that
-// it is caught. This process still does nothing about it.
-func catchHangup() {
-	if signal.Ignored(syscall.SIGHUP) {
-		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	}
 }
 
@@ -128,7 +119,7 @@ func (r *training) signal(s syscall.Signal) { _ = r.Process.Signal(s) }
 func TestClosedTerminalSavesTheRun(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
-	catchHangup()
+	testtool.CatchHangup()
 	r := newTraining(t)
 	r.start()
 
