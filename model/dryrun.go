@@ -1,10 +1,13 @@
 package model
 
 import (
+	"encoding/binary"
+	"fmt"
 	"slices"
 
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
+	"github.com/zeebo/xxh3"
 
 	"carillon/model/cost"
 	"carillon/model/precision"
@@ -25,15 +28,19 @@ type builtProgram struct {
 	gradient bool
 	largest  bool // true for the program that sets the unit's peak memory: its gradient, or else its forward pass
 	runs     int  // how often one lane runs the program
+	repeats  bool // an earlier block has the same graph, and the same *Graph
 }
 
 // eachProgram builds the programs of a pass without compiling them, and calls fn for each. It returns the size
 // in bytes of all activations that are saved for the backward pass.
 func (d dryRun) eachProgram(fn func(builtProgram)) (keptBytes int64) {
+	blocks := builtBlocks{}
+	defer blocks.finalize()
+
 	var in []shapes.Shape // the input shapes of the next unit
 	for i, stack := range d.session.units.stacks {
 		for layer := nn.Between; layer < stack.Count; layer++ {
-			outputs, kept := d.buildUnit(nn.Unit{Stack: i, Layer: layer}, in, fn)
+			outputs, kept := d.buildUnit(nn.Unit{Stack: i, Layer: layer}, in, blocks, fn)
 			for _, shape := range slices.Concat(outputs, kept) {
 				keptBytes += int64(shape.ByteSize())
 			}
@@ -49,28 +56,88 @@ func (d dryRun) eachProgram(fn func(builtProgram)) (keptBytes int64) {
 	return keptBytes
 }
 
+// builtBlocks holds the programs of each distinct unit. As in training, a block that has the forward program of an earlier one
+// shares its gradient program, too, which takes most of the time to build and to analyze.
+type builtBlocks map[blockGraph][]builtProgram
+
+// blockGraph identifies the forward graph of a unit.
+type blockGraph struct {
+	stack       int
+	hasGradient bool
+	wanted      int
+	hash        uint64
+}
+
+func (b builtBlocks) finalize() {
+	for _, programs := range b {
+		for _, p := range programs {
+			p.graph.Finalize()
+		}
+	}
+}
+
+// hashGraph hashes the types, the shapes and the connections of a graph's nodes, which decide its cost.
+func hashGraph(g *Graph, outputs []*Node) uint64 {
+	var b []byte
+	addNodes := func(nodes []*Node) {
+		b = binary.AppendUvarint(b, uint64(len(nodes)))
+		for _, x := range nodes {
+			b = binary.AppendUvarint(b, uint64(x.Id()))
+		}
+	}
+
+	for _, x := range g.Nodes() {
+		b = binary.AppendUvarint(b, uint64(x.Type()))
+		addNodes(x.Inputs())
+		if x.NumOutputs() == 1 {
+			b = fmt.Append(b, int(x.DType()), x.Shape().Dimensions)
+		}
+	}
+
+	addNodes(outputs)
+	return xxh3.Hash(b)
+}
+
 // buildUnit builds the programs of a unit other than the last, and calls fn for each. It returns the shapes of the
 // unit's outputs and of its saved activations.
-func (d dryRun) buildUnit(u nn.Unit, in []shapes.Shape, fn func(builtProgram)) (outputs, kept []shapes.Shape) {
+func (d dryRun) buildUnit(u nn.Unit, in []shapes.Shape, blocks builtBlocks, fn func(builtProgram)) (outputs, kept []shapes.Shape) {
 	s := d.session
 	hasGradient := !runsBefore(u, s.units.lowest)
 
-	outputs, kept = d.build(unitKey{programKey: d.key, Unit: u}, values[shapes.Shape]{in: in}, func(g *Graph, all []*Node) {
-		fn(builtProgram{unit: u, graph: g, outputs: all, largest: !hasGradient, runs: 1})
-	})
+	forward, outputs, kept := d.build(unitKey{programKey: d.key, Unit: u}, values[shapes.Shape]{in: in})
+	forward.largest = !hasGradient
+
+	id := blockGraph{
+		stack:       u.Stack,
+		hasGradient: hasGradient,
+		wanted:      s.units.wanted(u, len(in)),
+		hash:        hashGraph(forward.graph, forward.outputs),
+	}
+	if earlier, isKnown := blocks[id]; isKnown {
+		forward.graph.Finalize()
+		for _, p := range earlier {
+			p.unit = u
+			p.repeats = true
+			fn(p)
+		}
+		return outputs, kept
+	}
+
+	blocks[id] = []builtProgram{forward}
+	fn(forward)
 	if !hasGradient {
 		return outputs, kept
 	}
 
 	// The gradient program takes the gradients of the unit's outputs. Blocks may also share inputs, such as the
 	// encoder's output. If those need a gradient, the program also takes their running sums, and adds to them.
-	key := unitKey{programKey: d.key, Unit: u, gradient: true, wanted: s.units.wanted(u, len(in))}
+	key := unitKey{programKey: d.key, Unit: u, gradient: true, wanted: id.wanted}
 	shared := in[min(len(in), 1):]
 	dy := slices.Concat(outputs, shared)[:max(len(outputs), key.wanted)]
 
-	d.build(key, values[shapes.Shape]{in: in, kept: kept, dy: dy}, func(g *Graph, all []*Node) {
-		fn(builtProgram{unit: u, graph: g, outputs: all, gradient: true, largest: true, runs: 1})
-	})
+	gradient, _, _ := d.build(key, values[shapes.Shape]{in: in, kept: kept, dy: dy})
+	blocks[id] = append(blocks[id], gradient)
+	fn(gradient)
 	return outputs, kept
 }
 
@@ -81,9 +148,12 @@ func (d dryRun) buildLastUnit(in []shapes.Shape, fn func(builtProgram)) {
 	hasGradient := !runsBefore(u, s.units.lowest)
 
 	// The forward program does not run, because the gradient program computes the loss, too.
-	d.build(unitKey{programKey: d.key, Unit: u}, values[shapes.Shape]{in: in}, func(g *Graph, all []*Node) {
-		fn(builtProgram{unit: u, graph: g, outputs: all, largest: !hasGradient, runs: 0})
-	})
+	forward, _, _ := d.build(unitKey{programKey: d.key, Unit: u}, values[shapes.Shape]{in: in})
+	defer forward.graph.Finalize()
+
+	forward.largest = !hasGradient
+	forward.runs = 0
+	fn(forward)
 	if !hasGradient {
 		return
 	}
@@ -94,29 +164,30 @@ func (d dryRun) buildLastUnit(in []shapes.Shape, fn func(builtProgram)) {
 	}
 
 	key := unitKey{programKey: d.key, Unit: u, gradient: true, wanted: s.units.wanted(u, len(in))}
-	d.build(key, values[shapes.Shape]{in: in, dy: s.sumShapes(key, in)}, func(g *Graph, all []*Node) {
-		fn(builtProgram{unit: u, graph: g, outputs: all, gradient: true, largest: true, runs: chunks})
-	})
+	gradient, _, _ := d.build(key, values[shapes.Shape]{in: in, dy: s.sumShapes(key, in)})
+	defer gradient.graph.Finalize()
+
+	gradient.runs = chunks
+	fn(gradient)
 }
 
-// build builds the graph of a unit, and passes it to fn. For a forward program, it returns the shapes of the
+// build builds the graph of a unit, which the caller must finalize. For a forward program, it also returns the shapes of the
 // unit's outputs and of its saved activations.
-func (d dryRun) build(key unitKey, v values[shapes.Shape], fn func(*Graph, []*Node)) (outputs, kept []shapes.Shape) {
+func (d dryRun) build(key unitKey, v values[shapes.Shape]) (built builtProgram, outputs, kept []shapes.Shape) {
 	g := NewGraph(d.session.model.compute, "memory")
 	p := &program{}
-	defer g.Finalize()
 
 	all := d.session.build(g, key, v, p)
-	fn(g, all)
+	built = builtProgram{unit: key.Unit, graph: g, outputs: all, gradient: key.gradient, largest: key.gradient, runs: 1}
+	if key.gradient {
+		return built, nil, nil
+	}
 
 	var outputShapes []shapes.Shape
 	for _, x := range all {
 		outputShapes = append(outputShapes, x.Shape())
 	}
-	if key.gradient {
-		return nil, nil
-	}
-	return outputShapes[:p.outputs:p.outputs], outputShapes[p.outputs+p.cached:]
+	return built, outputShapes[:p.outputs:p.outputs], outputShapes[p.outputs+p.cached:]
 }
 
 // LaneCosts returns the cost of one lane's gradient on a kind of backend, for each length to which the job pads its
@@ -152,15 +223,20 @@ func (s *Session) laneCost(batch programKey) cost.Lane {
 		b.WeightBytes += precision.Bytes(t.formatOf(p), p.shape.Dimensions)
 	}
 
+	kernels := map[*Graph][]cost.Kernel{}
 	addProgram := func(p builtProgram) {
+		if !p.repeats {
+			kernels[p.graph] = cost.Kernels(p.outputs)
+		}
+
 		work := &bucketOf(p.unit).Forward
 		if p.gradient {
 			work = &bucketOf(p.unit).Backward
 		}
 		work.Programs += p.runs
-		work.Kernels = append(work.Kernels, slices.Repeat(cost.Kernels(p.outputs), p.runs)...)
+		work.Kernels = append(work.Kernels, slices.Repeat(kernels[p.graph], p.runs)...)
 
-		if p.largest {
+		if p.largest && !p.repeats {
 			lane.Workspace = max(lane.Workspace, p.workspace(s.model.backendKind))
 		}
 	}

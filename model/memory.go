@@ -148,7 +148,7 @@ func (s *Session) batchKey(settings Settings, length int) programKey {
 func (m *Memory) measure(s *Session, key programKey) {
 	var maxFused, maxUnfused int64
 	m.Kept = dryRun{session: s, key: key}.eachProgram(func(p builtProgram) {
-		if !p.largest {
+		if !p.largest || p.repeats {
 			return
 		}
 

@@ -2,6 +2,7 @@ package nn
 
 import (
 	. "github.com/gomlx/gomlx/core/graph"
+	"github.com/gomlx/gomlx/core/tensors"
 
 	"carillon/internal/strictmath"
 )
@@ -35,8 +36,8 @@ func (r Rotary) Angles(positions *Node) (cos, sin *Node) {
 		higherDigits := Div(digits, Scalar(g, positions.DType(), base))
 		digit := ExpandDims(Sub(digits, MulScalar(higherDigits, base)), -1)
 		tableCos, tableSin := r.table(float64(step), base)
-		c := Gather(Const(g, tableCos), digit) // [B, T, r/2]
-		s := Gather(Const(g, tableSin), digit)
+		c := Gather(ConstTensor(g, tableCos), digit) // [B, T, r/2]
+		s := Gather(ConstTensor(g, tableSin), digit)
 
 		if step == 1 {
 			cos = c
@@ -53,19 +54,20 @@ func (r Rotary) Angles(positions *Node) (cos, sin *Node) {
 }
 
 // table returns the cosines and sines [rows, r/2] of the positions 0, step, 2·step…
-func (r Rotary) table(step float64, rows int) (cos, sin [][]float32) {
+func (r Rotary) table(step float64, rows int) (cos, sin *tensors.Tensor) {
+	// The tables are flat, because GoMLX inspects each element of a nested slice by reflection.
+	width := len(r.Frequencies)
+	cosines := make([]float32, 0, rows*width)
+	sines := make([]float32, 0, rows*width)
+
 	for row := range rows {
-		c := make([]float32, len(r.Frequencies))
-		s := make([]float32, len(r.Frequencies))
-		for i, f := range r.Frequencies {
+		for _, f := range r.Frequencies {
 			sine, cosine := strictmath.Sincos(step * float64(row) * f)
-			c[i] = float32(cosine)
-			s[i] = float32(sine)
+			cosines = append(cosines, float32(cosine))
+			sines = append(sines, float32(sine))
 		}
-		cos = append(cos, c)
-		sin = append(sin, s)
 	}
-	return cos, sin
+	return tensors.FromFlatDataAndDimensions(cosines, rows, width), tensors.FromFlatDataAndDimensions(sines, rows, width)
 }
 
 // Rotate applies rotary position embeddings to x [B, H, T, hd]: it rotates the pairs
