@@ -83,8 +83,8 @@ func (p Strategy) next(logits []float32, text []int32, promptIndex int) int32 {
 		return int32(Argmax(penalized))
 	}
 
-	candidates := p.candidates(penalized)
 	u := float64(rng.NewKey(p.Seed, rng.ForSampling, uint64(promptIndex)).Uniform(uint64(len(text))))
+	candidates := p.candidates(penalized, u)
 	for _, c := range candidates[:len(candidates)-1] {
 		u -= c.prob
 		if u < 0 {
@@ -112,21 +112,32 @@ func (p Strategy) penalize(logits []float32, text []int32) []float32 {
 	return out
 }
 
-// candidates returns the tokens that may come next with their probabilities, the most
-// probable first. Ties are ordered by token id.
-func (p Strategy) candidates(logits []float32) []candidate {
-	order := byLogit(logits)
+// candidates returns the tokens that may come next with their probabilities, the most probable first. Ties are ordered by token id.
+// Without top-k and top-p, the list may end as soon as the probabilities add up to more than u.
+func (p Strategy) candidates(logits []float32, u float64) []candidate {
+	v := newVocabulary(logits, p.Temperature)
+
+	var all []candidate
+	total := 0.0
 	if p.TopK > 0 {
-		order = order[:min(p.TopK, len(order))]
+		all = v.best(func(count int, _ float64) bool { return count >= p.TopK })
+		all = all[:min(p.TopK, len(all))]
+		for _, c := range all {
+			total += c.prob
+		}
+	} else {
+		needed := u
+		if p.hasTopP() {
+			needed = p.TopP
+		}
+
+		total = v.weigh()
+		all = v.best(func(_ int, weight float64) bool { return weight > needed*total })
 	}
 
-	// The field prob holds a scaled logit until softmax converts it.
-	all := make([]candidate, len(order))
-	for i, key := range order {
-		token := int32(uint32(key))
-		all[i] = candidate{token: token, prob: float64(logits[token]) / p.Temperature}
+	for i := range all {
+		all[i].prob /= total
 	}
-	softmax(all)
 
 	if p.hasTopP() {
 		sum := 0.0
@@ -136,52 +147,12 @@ func (p Strategy) candidates(logits []float32) []candidate {
 			n++
 		}
 
-		all = all[:n]
+		all = all[:max(n, 1)]
 		for i := range all {
 			all[i].prob /= sum
 		}
 	}
 	return all
-}
-
-// byLogit returns the tokens sorted by descending logit. Integers sort faster than pairs, so each element packs a sort
-// key for the logit into its upper 32 bits, and the token id into its lower 32 bits.
-func byLogit(logits []float32) []uint64 {
-	keys := make([]uint64, len(logits))
-	for i, x := range logits {
-		keys[i] = uint64(rank(x))<<32 | uint64(i)
-	}
-	slices.Sort(keys)
-	return keys
-}
-
-// rank maps x to an integer that sorts in descending order of x. +0 and -0 get the same integer, and NaN comes last.
-func rank(x float32) uint32 {
-	bits := math.Float32bits(x)
-	switch {
-	case x != x:
-		return math.MaxUint32
-	case x == 0:
-		return 1<<31 - 1
-	case x < 0:
-		return bits
-	default:
-		return ^bits & (1<<31 - 1)
-	}
-}
-
-// softmax converts each candidate's prob from a logit to a probability. The first candidate must have the largest logit.
-func softmax(c []candidate) {
-	largest := c[0].prob
-	sum := 0.0
-	for i := range c {
-		c[i].prob = strictmath.Exp(c[i].prob - largest)
-		sum += c[i].prob
-	}
-
-	for i := range c {
-		c[i].prob /= sum
-	}
 }
 
 // Argmax returns the first index of the largest number.

@@ -1,10 +1,14 @@
 package decoding
 
 import (
+	"cmp"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
+
+	"carillon/job/rng"
 )
 
 func TestSamplingFollowsTheProbabilities(t *testing.T) {
@@ -80,17 +84,85 @@ func TestBadSamplingIsRefused(t *testing.T) {
 	}
 }
 
-// Equal logits are ordered by token id, and NaN comes last.
+// Equal logits are ordered by token id, and an impossible token is no candidate.
 func TestTokensAreInOrder(t *testing.T) {
 	inf := float32(math.Inf(1))
 	nan := float32(math.NaN())
-	logits := []float32{nan, -2, 0, 3, float32(math.Copysign(0, -1)), -inf, inf, 3, -1, 1e-40}
+	logits := []float32{nan, -2, 0, 3, float32(math.Copysign(0, -1)), -inf, 4, 3, -1, 1e-40}
 
 	var got []int32
-	for _, key := range byLogit(logits) {
-		got = append(got, int32(uint32(key)))
+	for _, c := range (Strategy{Temperature: 1, TopK: 20}).candidates(logits, 0) {
+		got = append(got, c.token)
 	}
-	if want := []int32{6, 3, 7, 9, 2, 4, 8, 1, 5, 0}; !slices.Equal(got, want) {
+	if want := []int32{6, 3, 7, 9, 2, 4, 8, 1}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
+	}
+
+	for _, broken := range [][]float32{{nan, nan}, {-inf, -inf}, {inf, 1}} {
+		for _, p := range []Strategy{{Temperature: 1}, {Temperature: 1, TopK: 1}, {Temperature: 1, TopP: 0.5}} {
+			p.next(broken, nil, 0) // It must not panic.
+		}
+	}
+}
+
+// randomLogits returns the logits of a vocabulary in which a few tokens are likely, as a language model gives them.
+func randomLogits(n int, seed uint64) []float32 {
+	r := rand.New(rand.NewPCG(seed, 0))
+	logits := make([]float32, n)
+	for i := range logits {
+		logits[i] = float32(2 * r.ExpFloat64())
+	}
+	return logits
+}
+
+// The bins give the token that sorting the whole vocabulary would give.
+func TestSamplingEqualsAFullSort(t *testing.T) {
+	for seed := range uint64(300) {
+		logits := randomLogits(500, seed)
+		p := Strategy{
+			Temperature: 0.5 + float64(seed%4),
+			TopK:        []int{0, 0, 7, 900}[seed/4%4],
+			TopP:        []float64{0, 0.9}[seed/16%2],
+			Seed:        seed,
+		}
+
+		order := make([]int, len(logits))
+		for i := range order {
+			order[i] = i
+		}
+		slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(logits[b], logits[a]) })
+		order = order[:min(len(order), cmp.Or(p.TopK, len(order)))]
+
+		var sums []float64
+		sum := 0.0
+		for _, token := range order {
+			sum += math.Exp(float64(logits[token]) / p.Temperature)
+			sums = append(sums, sum)
+		}
+		if p.TopP > 0 {
+			last, _ := slices.BinarySearch(sums, p.TopP*sum)
+			sum = sums[last]
+		}
+
+		at, _ := slices.BinarySearch(sums, sum*float64(rng.NewKey(seed, rng.ForSampling, 0).Uniform(0)))
+		if got := p.next(logits, nil, 0); int(got) != order[at] {
+			t.Errorf("%+v: token %d, want %d", p, got, order[at])
+		}
+	}
+}
+
+func BenchmarkSampling(b *testing.B) {
+	logits := randomLogits(49152, 1)
+
+	for name, p := range map[string]Strategy{
+		"all":   {Temperature: 1},
+		"top-k": {Temperature: 1, TopK: 50},
+		"top-p": {Temperature: 1, TopP: 0.9},
+	} {
+		b.Run(name, func(b *testing.B) {
+			for i := 0; b.Loop(); i++ {
+				p.next(logits, nil, i)
+			}
+		})
 	}
 }
