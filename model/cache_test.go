@@ -142,8 +142,8 @@ func TestFewProgramsAreCompiledForGeneration_Race(t *testing.T) {
 		t.Errorf("programs for %d kinds of run, want 2", n)
 	}
 
-	if _, err := s.GenerateGreedy([][]int32{slices.Repeat([]int32{7}, 20)}, 5, -1); err != nil || s.countRuns() != 3 {
-		t.Errorf("programs for %d kinds of run, want one more for longer prompts: %v", s.countRuns(), err)
+	if _, err := s.GenerateGreedy([][]int32{slices.Repeat([]int32{7}, 40)}, 5, -1); err != nil || s.countRuns() != 4 {
+		t.Errorf("programs for %d kinds of run, want two more for longer prompts: %v", s.countRuns(), err)
 	}
 }
 
@@ -164,7 +164,7 @@ func TestAGrowingPromptReusesItsPrograms(t *testing.T) {
 	for n := 1; n < 50; n += 4 {
 		prompt := slices.Repeat([]int32{7, int32(n)}, n)[:n]
 		config := decoding.Config{MaxNewTokens: 1 + n%9, StopToken: -1}
-		if _, err := s.GenerateOne(prompt, config); err != nil {
+		if _, err := s.Generate([][]int32{prompt}, config); err != nil {
 			t.Fatal(err)
 		}
 	}

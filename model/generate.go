@@ -28,26 +28,50 @@ func (s *Session) Generate(prompts [][]int32, c decoding.Config) ([][]int32, err
 		return make([][]int32, len(prompts)), nil
 	}
 
-	longest := 0
-	for _, p := range prompts {
-		longest = max(longest, len(p))
+	// Prompts of similar length share a batch, which is padded only to its own longest prompt.
+	order := make([]int, len(prompts))
+	for i := range order {
+		order[i] = i
 	}
+	slices.SortStableFunc(order, func(a, b int) int { return len(prompts[b]) - len(prompts[a]) })
 
-	g.length = g.roundUp(longest)
-	g.slots = g.roundUp(longest + c.MaxNewTokens)
-	if s.task.isEncoderDecoder {
-		g.slots = g.roundUp(c.MaxNewTokens)
-	}
+	all := make([][]int32, len(prompts))
+	for indexes := range slices.Chunk(order, g.rows) {
+		var batch [][]int32
+		var searches []decoding.Search
+		for _, i := range indexes {
+			batch = append(batch, prompts[i])
+			searches = append(searches, g.newSearch(prompts[i], i))
+		}
 
-	var all [][]int32
-	for batch := range slices.Chunk(prompts, g.rows) {
-		texts, err := g.newTextBatch(batch).generate(g.newSearches(batch, len(all)))
+		g.fit(len(batch[0]))
+		texts, err := g.newTextBatch(batch).generate(searches)
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, texts...)
+
+		for k, i := range indexes {
+			all[i] = texts[k]
+		}
 	}
 	return all, nil
+}
+
+// fit chooses the shape of a batch whose longest prompt has n tokens. The KV cache starts small, and doubles whenever it is full, so
+// that a high MaxNewTokens does not slow down short answers.
+func (g *generation) fit(n int) {
+	s := g.session
+	g.length = g.roundUp(n)
+
+	// A server or a chat sends single prompts of every length. Padded to a power of two, they need only a few programs.
+	if g.rows == 1 {
+		g.length = s.doubledLength(n)
+	}
+
+	g.slots = s.doubledLength(g.length)
+	if s.task.isEncoderDecoder {
+		g.slots = s.doubledLength(1)
+	}
 }
 
 // minDoubledLength is the shortest length that doubledLength pads to, in tokens.
@@ -60,32 +84,6 @@ func (s *Session) doubledLength(n int) int {
 		length *= 2
 	}
 	return min(length, s.Context())
-}
-
-// GenerateOne returns the tokens that the model generates for a single prompt. Unlike Generate, it pads the
-// prompt to a power of two, and doubles the KV cache whenever the cache is full. A few programs therefore serve
-// all lengths, and a high MaxNewTokens does not slow down a short answer.
-func (s *Session) GenerateOne(prompt []int32, c decoding.Config) ([]int32, error) {
-	g := generation{session: s, config: c, rows: 1}
-	prompts := [][]int32{prompt}
-	if err := g.check(prompts); err != nil {
-		return nil, err
-	}
-	if c.MaxNewTokens < 1 {
-		return nil, nil
-	}
-
-	g.length = s.doubledLength(len(prompt))
-	g.slots = g.length
-	if s.task.isEncoderDecoder {
-		g.slots = s.doubledLength(1)
-	}
-
-	texts, err := g.newTextBatch(prompts).generate(g.newSearches(prompts, 0))
-	if err != nil {
-		return nil, err
-	}
-	return texts[0], nil
 }
 
 // generation holds the settings and the batch shape of one call of Generate.
@@ -157,17 +155,12 @@ func (g generation) roundUp(n int) int {
 	return min(job.PaddedLength(multiple), g.session.Context())
 }
 
-// newSearches returns the decoding state for each prompt of a batch. first is the index of prompts[0] among all
-// prompts that were passed to Generate.
-func (g generation) newSearches(prompts [][]int32, first int) []decoding.Search {
-	searches := make([]decoding.Search, len(prompts))
-	for i, text := range prompts {
-		if g.session.task.isEncoderDecoder {
-			text = []int32{g.session.model.decoderStart()}
-		}
-		searches[i] = g.config.NewSearch(text, first+i)
+// newSearch returns the decoding state for a prompt. index is its position among the prompts that were passed to Generate.
+func (g generation) newSearch(prompt []int32, index int) decoding.Search {
+	if g.session.task.isEncoderDecoder {
+		prompt = []int32{g.session.model.decoderStart()}
 	}
-	return searches
+	return g.config.NewSearch(prompt, index)
 }
 
 // decoderStart returns the first token of the decoder's input.

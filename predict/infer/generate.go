@@ -156,12 +156,7 @@ func (a *Model) generateTokens(prompts [][]int32, c decoding.Config) ([][]int32,
 		return nil, err
 	}
 
-	if len(prompts) != 1 {
-		return session.Generate(prompts, c)
-	}
-
-	added, err := session.GenerateOne(prompts[0], c)
-	return [][]int32{added}, err
+	return session.Generate(prompts, c)
 }
 
 // yield returns a callback with which a long computation pauses to let other requests run. They may load a different
