@@ -3,8 +3,11 @@ package chat
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
+
+	"carillon/internal/tokenizer"
 )
 
 // Row holds the tokens of a conversation, or of its first messages.
@@ -48,7 +51,15 @@ func (c *Template) Encode(x Conversation, maskHistory bool) ([]Row, error) {
 		return nil, nil
 	}
 
-	e := &chatEncoder{Template: c, Conversation: x, formatted: formatted}
+	turns, err := c.prepare(x.Messages)
+	if err != nil {
+		return nil, err
+	}
+
+	e := &chatEncoder{Template: c, Conversation: x, formatted: formatted, turns: turns}
+	e.sections = c.tok.NewSections()
+	e.starts = map[start]string{}
+
 	whole, err := e.text(len(e.Messages))
 	if err != nil {
 		return nil, err
@@ -162,6 +173,17 @@ type chatEncoder struct {
 	*Template
 	Conversation
 	formatted bool // the prompt already contains the template's tags, so the template is not applied
+
+	// Finding each answer takes several starts of the conversation, which are rendered and tokenized only once.
+	turns    []any // the messages, from prepare
+	starts   map[start]string
+	sections *tokenizer.Sections
+}
+
+// start names the text of the first n messages.
+type start struct {
+	n                int
+	generationPrompt bool
 }
 
 // chatText is a Row under construction, with the rendered text of the conversation's first n messages.
@@ -322,7 +344,20 @@ func (e *chatEncoder) renderStart(n int, generationPrompt bool) (string, error) 
 	if e.formatted {
 		return e.renderFormatted(e.Messages[:n]), nil
 	}
-	return e.render(e.Messages[:n], e.Tools, generationPrompt)
+
+	key := start{n: n, generationPrompt: generationPrompt}
+	if text, ok := e.starts[key]; ok {
+		return text, nil
+	}
+
+	// The messages are visited from last to first, so the longer starts are no longer needed.
+	maps.DeleteFunc(e.starts, func(other start, _ string) bool { return other.n > n+2 })
+
+	text, err := e.renderTurns(e.turns[:n], e.Tools, generationPrompt)
+	if err == nil {
+		e.starts[key] = text
+	}
+	return text, err
 }
 
 // promptOf returns all text that precedes the trained tokens of message i. The argument rendered is the row's text up to

@@ -150,7 +150,7 @@ func (t *chatText) afterHeader(prompt string) int {
 // separately. Otherwise the newlines in "<think>\n\n</think>" would merge into one token, which the model cannot
 // generate after a prompt that ends with "<think>\n".
 func (t *chatText) encode(text string) []int32 {
-	whole := t.tok.Encode(text, nil)
+	whole := t.sections.Encode(text)
 	rest, ok := strings.CutPrefix(text, t.prompt)
 	if !ok || t.openTag(t.prompt) == "" {
 		return whole

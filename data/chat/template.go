@@ -264,15 +264,31 @@ const (
 // render renders the messages. With a generation prompt, the text ends where the
 // assistant's next answer starts.
 func (c *Template) render(messages []Message, tools []any, generationPrompt bool) (string, error) {
+	turns, err := c.prepare(messages)
+	if err != nil {
+		return "", err
+	}
+	return c.renderTurns(turns, tools, generationPrompt)
+}
+
+// prepare converts each message for the template.
+func (c *Template) prepare(messages []Message) (turns []any, _ error) {
 	if c.needsTextArguments {
 		messages = withTextArguments(messages)
 	}
 
-	var turns []any
 	for _, m := range messages {
-		turns = append(turns, m.forTemplate())
+		turn, err := jinja.Prepare(m.forTemplate())
+		if err != nil {
+			return nil, fmt.Errorf("chat template %s: %w", c.name, err)
+		}
+		turns = append(turns, turn)
 	}
+	return turns, nil
+}
 
+// renderTurns is render for messages from prepare.
+func (c *Template) renderTurns(turns, tools []any, generationPrompt bool) (string, error) {
 	values := map[string]any{"messages": turns, "add_generation_prompt": generationPrompt, "tools": nil, "documents": nil}
 	if len(tools) > 0 {
 		values["tools"] = templateValue(tools)
@@ -288,3 +304,6 @@ func (c *Template) render(messages []Message, tools []any, generationPrompt bool
 
 // Name returns the template's name, for errors.
 func (c *Template) Name() string { return c.name }
+
+// Text returns the template's source.
+func (c *Template) Text() string { return c.text }

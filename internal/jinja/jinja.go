@@ -54,7 +54,7 @@ func (d Dict) Map() map[string]any {
 }
 
 // Render returns the text of a template. The values may be nil, bool, int, json.Number,
-// string, []any and Dict.
+// string, []any, Dict and Prepared.
 func (t *Template) Render(values map[string]any) (string, error) {
 	return t.render(values, maxWork)
 }
@@ -73,6 +73,16 @@ func (t *Template) render(values map[string]any, limit int) (string, error) {
 	return s.out.String(), nil
 }
 
+// Prepared is a value that has been converted for templates, which never change it. It saves time if many renderings use it.
+type Prepared struct{ value any }
+
+// Prepare converts a value that Render accepts.
+func Prepare(v any) (Prepared, error) {
+	s := &state{limit: maxWork}
+	value := s.fromGo(v)
+	return Prepared{value: value}, s.err
+}
+
 // fromGo converts a Go value to a value of the template.
 func (s *state) fromGo(v any) any {
 	switch v := v.(type) {
@@ -89,8 +99,10 @@ func (s *state) fromGo(v any) any {
 			s.fail("the number %s is out of range", v)
 		}
 		return number
+	case Prepared:
+		return v.value
 	case []any:
-		l := &list{}
+		l := &list{items: make([]any, 0, len(v))}
 		for _, item := range v {
 			l.items = append(l.items, s.fromGo(item))
 		}

@@ -50,6 +50,7 @@ func Open(dir, class string) (*Tokenizer, error) {
 	}
 
 	t.source = src.data
+	t.config = c
 	t.chatTemplate = c.chat
 	err = c.setSpecialTokens(t)
 	return t, err

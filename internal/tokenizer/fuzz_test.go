@@ -40,6 +40,13 @@ func checkText(t *testing.T, tok *Tokenizer, text string) {
 		t.Errorf("%q: encoding it again gives other ids", text)
 	}
 
+	sections := tok.NewSections()
+	for _, start := range []string{text, text[:len(text)/2], text + text, text} {
+		if !slices.Equal(sections.Encode(start), tok.Encode(start, nil)) {
+			t.Errorf("%q: encoding it by sections gives other ids", start)
+		}
+	}
+
 	both := tok.AddSpecialTokensToPair(ids, tok.EncodeAfter(text, nil))
 	for _, id := range slices.Concat(tok.AddSpecialTokens(ids, nil), both) {
 		if id < 0 || int(id) >= tok.VocabSize() {

@@ -24,7 +24,8 @@ type Tokenizer struct {
 	special      map[string]int32 // ids by role, such as "eos_token"
 	stopTokens   []int32
 	chatTemplate string
-	source       []byte // content of tokenizer.json
+	source       []byte  // content of tokenizer.json
+	config       *config // the other files
 
 	err       atomic.Pointer[error] // set when a text first exceeds a limit on time or memory
 	mu        sync.RWMutex          // guards wordCache
