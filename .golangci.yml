@@ -82,8 +82,11 @@ linters:
               desc: one place knows what users' files look like
             - pkg: github.com/xuri/
               desc: one place knows what users' files look like
+        compression:
+          files: ["!$test", "!${config-path}/data/records/*.go", "!${config-path}/checkpoint/shards/*.go"]
+          deny:
             - pkg: github.com/klauspost/compress
-              desc: one place knows what users' files look like
+              desc: one place reads users' compressed files, and one compresses shards for the store
         renameio:
           files: ["!$test", "!${config-path}/internal/durable/*.go"]
           deny:

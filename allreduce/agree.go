@@ -48,21 +48,29 @@ func Agree(ctx context.Context, m Mesh, exps []byte, counters Counters, directiv
 	return a.counters, a.directive, err
 }
 
-// SumCounters returns the sum of all ranks' counters, for an evaluation. It takes one hop.
-func SumCounters(ctx context.Context, m Mesh, counters Counters) (Counters, error) {
+// SumCounters returns the sums of all ranks' counters, for an evaluation. All ranks must pass equally many. It takes one hop.
+func SumCounters(ctx context.Context, m Mesh, counters ...Counters) ([]Counters, error) {
 	if m.Size() == 1 {
 		return counters, nil
 	}
 
-	total := counters
-	err := exchange(ctx, m, Hop{Phase: PhaseEval}, toAll(m, counters.append(nil)), others(m), countersSize, func(_ int, msg []byte) error {
-		if len(msg) != countersSize {
-			return fmt.Errorf("%d bytes, expected %d for the counters", len(msg), countersSize)
+	var own []byte
+	for _, c := range counters {
+		own = c.append(own)
+	}
+
+	totals := slices.Clone(counters)
+	err := exchange(ctx, m, Hop{Phase: PhaseEval}, toAll(m, own), others(m), len(own), func(_ int, msg []byte) error {
+		if len(msg) != len(own) {
+			return fmt.Errorf("%d bytes, expected %d for the counters", len(msg), len(own))
 		}
-		total.Add(parseCounters(msg))
+
+		for i := range totals {
+			totals[i].Add(parseCounters(msg[i*countersSize:][:countersSize]))
+		}
 		return nil
 	})
-	return total, err
+	return totals, err
 }
 
 // agreement is the state of a call to Agree: this rank's values, combined with those that it has received so far.

@@ -233,9 +233,9 @@ func TestAgree(t *testing.T) {
 func TestSumCounters(t *testing.T) {
 	for _, ranks := range []int{1, 2, 5, 12} {
 		errs := ringtest.Each(ringtest.New(ranks).Meshes(), func(m allreduce.Mesh) error {
-			got, err := allreduce.SumCounters(t.Context(), m, allreduce.Counters{3, 0, int64(-m.Rank())})
+			got, err := allreduce.SumCounters(t.Context(), m, allreduce.Counters{3, 0, int64(-m.Rank())}, allreduce.Counters{1})
 			n := int64(ranks)
-			if want := (allreduce.Counters{3 * n, 0, -n * (n - 1) / 2}); err == nil && got != want {
+			if want := []allreduce.Counters{{3 * n, 0, -n * (n - 1) / 2}, {n}}; err == nil && !slices.Equal(got, want) {
 				err = fmt.Errorf("got %v, expected %v", got, want)
 			}
 			return err

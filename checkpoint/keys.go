@@ -39,8 +39,11 @@ func ChunksOfRank(chunks, rank, size int) []int {
 // HeadKey returns the object key of HEAD, the only object of a job that is ever replaced.
 func HeadKey(id job.ID) string { return string(id) + "/HEAD" }
 
-// ShardKey returns the key of a tokenized dataset, given its hash in hex.
-func ShardKey(hash string) string { return "shards/" + hash + ".shard" }
+// ShardKey returns the key of a tokenized dataset's manifest, given the dataset's hash in hex.
+func ShardKey(hash string) string { return "shards/" + hash + ".json" }
+
+// ShardChunkKey returns the key of a chunk of a tokenized dataset, given the hashes of both in hex.
+func ShardChunkKey(hash, chunk string) string { return "shards/" + hash + "/" + chunk }
 
 // InitKey returns the key of the adapter that a job starts from, given its hash in hex. The object is a
 // safetensors file.

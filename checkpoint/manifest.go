@@ -60,6 +60,23 @@ type Param struct {
 type Eval struct {
 	Step     uint64             `json:"step"`
 	Counters allreduce.Counters `json:"counters"` // summed over all lanes
+
+	// Datasets divides Counters among the recipe's datasets and then its test_datasets. It is nil if all validation examples are from
+	// one of them.
+	Datasets []allreduce.Counters `json:"datasets,omitempty"`
+}
+
+// NewEval returns the evaluation that has the given counters for each dataset.
+func NewEval(step uint64, datasets []allreduce.Counters) Eval {
+	e := Eval{Step: step}
+	for _, counters := range datasets {
+		e.Counters.Add(counters)
+	}
+
+	if len(datasets) > 1 {
+		e.Datasets = datasets
+	}
+	return e
 }
 
 // Chunk describes a chunk of a state.

@@ -2,12 +2,15 @@ package data
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
 	"carillon/data/chat"
 	"carillon/data/schema"
+	"carillon/job"
 	"carillon/shard"
 )
 
@@ -52,7 +55,7 @@ func emptyAnswerWarnings(r Report) []string {
 
 // repeatedAnswers returns the fraction of the training answers' 4-grams of tokens that also occur in another answer. An answer is a
 // run of tokens with a loss. Its first 4-grams are padded, so that an answer of one word counts, too.
-func repeatedAnswers(rows []shardRow) float64 {
+func repeatedAnswers(rows []shard.Example) float64 {
 	type occurrences struct {
 		count                   int
 		firstAnswer, lastAnswer int
@@ -96,4 +99,25 @@ func repeatedAnswers(rows []shardRow) float64 {
 		}
 	}
 	return float64(repeated) / float64(max(1, all))
+}
+
+// InAnswers returns those of some texts that occur in the answer of an example, outside its reasoning.
+func (c *Corpus) InAnswers(ctx context.Context, texts []string) ([]string, error) {
+	if len(texts) == 0 {
+		return nil, nil
+	}
+
+	return scan(ctx, c.examples, "searching the answers", texts, func(examples iter.Seq[schema.Example]) []string {
+		absent := slices.Clone(texts)
+		for x := range examples {
+			_, _, answer, _ := x.Question()
+			answer = job.WithoutReasoning(answer)
+
+			absent = slices.DeleteFunc(absent, func(text string) bool { return strings.Contains(answer, text) })
+			if len(absent) == 0 {
+				break
+			}
+		}
+		return slices.DeleteFunc(slices.Clone(texts), func(text string) bool { return slices.Contains(absent, text) })
+	})
 }

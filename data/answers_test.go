@@ -19,9 +19,9 @@ func TestRepeatedAnswers(t *testing.T) {
 		"within one answer": {[][]int32{{1, 1, 1, 1, 1, 1}}, 0},
 		"plain text":        {[][]int32{nil}, 0},
 	} {
-		var rows []shardRow
+		var rows []shard.Example
 		for i, labels := range tt.labels {
-			rows = append(rows, shardRow{Example: shard.Example{Tokens: []int32{int32(i)}, Labels: labels}})
+			rows = append(rows, shard.Example{Tokens: []int32{int32(i)}, Labels: labels})
 		}
 
 		if got := repeatedAnswers(slices.Repeat(rows, 3)); got != tt.want {

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,18 +14,24 @@ import (
 // CheckBaseline checks that a column can serve as a baseline, that is, as existing predictions whose scores are compared
 // with the model's. The column must hold values of the same kind as the examples' outputs. Only validation examples are
 // checked, unless scoresAll is set. An empty column name means no baseline, and is valid.
-func (c *Corpus) CheckBaseline(column string, scoresAll bool) error {
+func (c *Corpus) CheckBaseline(ctx context.Context, column string, scoresAll bool) error {
 	if column == "" {
 		return nil
 	}
 
-	var scored []records.Record
 	classes := map[string]bool{}
-	for _, x := range c.examples {
-		classes[normalize(x.Label)] = true
-		if scoresAll || x.Validation {
-			scored = append(scored, x.Record)
-		}
+	for _, e := range c.examples {
+		classes[normalize(e.Label)] = true
+	}
+
+	examples, err := c.examples.where(func(e entry) bool { return scoresAll || e.Validation }).load(ctx)
+	if err != nil {
+		return err
+	}
+
+	var scored []records.Record
+	for _, x := range examples {
+		scored = append(scored, x.Record)
 	}
 
 	switch first := c.examples[0]; {
@@ -39,10 +46,9 @@ func (c *Corpus) CheckBaseline(column string, scoresAll bool) error {
 
 	hasPrediction := func(x schema.Example) bool {
 		predicted, ok := x.AnsweredBy(column)
-		isScored := scoresAll || x.Validation
-		return ok && isScored && classes[normalize(predicted.Label)]
+		return ok && classes[normalize(predicted.Label)]
 	}
-	if !slices.ContainsFunc(c.examples, hasPrediction) {
+	if !slices.ContainsFunc(examples, hasPrediction) {
 		value, _ := records.LookUp(scored[0].Fields, column)
 		return fmt.Errorf("baseline: column %q has values such as %q; expected predictions that look like the output",
 			column, records.Text(value))

@@ -1,11 +1,17 @@
 package data
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"path/filepath"
 	"runtime/debug"
+	"slices"
 
+	"carillon/data/cache"
+	"carillon/internal/diskspace"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/shard"
@@ -21,39 +27,50 @@ type Model struct {
 // Tokenized is the data of a job, ready to be written as a shard.
 type Tokenized struct {
 	Report   Report
-	Index    shard.Index // unset for a method that runs no steps
+	Index    shard.Index
 	settings rowSettings
 	seed     uint64 // the job's seed, so that a masked_lm preview shows the masks of training
 	tok      *tokenizer.Tokenizer
 	info     shard.Info
-	rows     []shardRow
+	sets     []*rowSet    // the rows of the corpus, and then those of each replayed dataset
+	outlines []rowOutline // of the rows of all sets
 	pools    []shard.Pool // subsets of rows, each with its number of draws per epoch; nil if an epoch uses every row once
 }
 
-// Tokenize tokenizes the data for a spec whose defaults have all been filled in. Rows keep the order of the data, with
-// two exceptions. Rows cut from concatenated texts (packing_strategy: wrapped) come after the other rows, and the rows of
-// datasets with replay: true come last.
-func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, m Model, env Env) (t *Tokenized, err error) {
-	t = &Tokenized{settings: rowSettingsOf(spec), seed: spec.Seed, tok: m.Tokenizer}
-	if t.rows, t.Report, err = c.tokenizeRows(ctx, t.settings, m.Tokenizer, m.ContextLength, env); err != nil {
+// Tokenize tokenizes the data for a spec whose defaults have all been filled in. Rows keep the order of the data, except
+// that packing moves examples a little, and the rows of datasets with replay: true come last.
+func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, m Model) (*Tokenized, error) {
+	t := &Tokenized{settings: rowSettingsOf(spec), seed: spec.Seed, tok: m.Tokenizer}
+
+	rows, report, err := c.tokenizeRows(ctx, t.settings, m.Tokenizer, m.ContextLength)
+	if err != nil {
 		return nil, err
 	}
+	t.Report = report
+	t.add(rows)
 
-	t.info, err = shardInfo(spec.Objective, m)
-	if err != nil {
-		return t, err
+	if t.info, err = shardInfo(spec.Objective, m); err != nil {
+		return nil, err
+	}
+	if !spec.IsFitted() {
+		if err := t.mix(ctx, c); err != nil {
+			return nil, err
+		}
+	}
+
+	outlines := make([]shard.Outline, len(t.outlines))
+	for i, o := range t.outlines {
+		outlines[i] = o.Outline
+	}
+	if t.Index, err = shard.NewIndex(t.info, outlines, t.pools...); err != nil {
+		return nil, fmt.Errorf("tokenized data: %w", err)
 	}
 	if spec.IsFitted() {
 		return t, nil
 	}
 
-	if err := t.mix(ctx, c, env); err != nil {
-		return nil, err
-	}
-
 	sampler := shard.Sampler(spec.SamplerConfig())
-	t.Index, err = shard.NewIndex(t.info, examplesOf(t.rows), sampler, t.pools...)
-	if err != nil {
+	if err := t.Index.Check(sampler); err != nil {
 		return nil, fmt.Errorf("tokenized data: %w", err)
 	}
 
@@ -61,24 +78,97 @@ func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, m Model, env Env) 
 	return t, nil
 }
 
-// Write writes the rows to path as a shard, and returns its hash.
-func (t *Tokenized) Write(path string) (shard.Hash, error) {
-	hash, err := shard.Build(path, t.info, examplesOf(t.rows), t.pools...)
+// tokenizeRows returns the rows of all examples but the replayed ones, and the completed report.
+func (c *Corpus) tokenizeRows(
+	ctx context.Context, settings rowSettings, tok *tokenizer.Tokenizer, contextLength int,
+) (*rowSet, Report, error) {
+	rows, report, err := c.tokens.tokenizeRows(ctx, c.examples, c.report, settings, tok, contextLength)
+	report.ModelWarnings = slices.Concat(c.templateWarnings, report.ModelWarnings)
+	return rows, report, err
+}
+
+func (t *Tokenized) add(rows *rowSet) {
+	t.sets = append(t.sets, rows)
+	t.outlines = append(t.outlines, rows.Outlines...)
+	rows.Outlines = nil
+}
+
+// cache returns the cache for what is computed from the rows, or nil if all datasets are small.
+func (t *Tokenized) cache() (c *cache.Cache) {
+	for _, set := range t.sets {
+		c = cmp.Or(c, set.tokens.examples.cache())
+	}
+	return c
+}
+
+// key names something that is computed from the rows and their pools.
+func (t *Tokenized) key(what string, args ...any) cache.Key {
+	var sets []cache.Key
+	for _, set := range t.sets {
+		sets = append(sets, set.key())
+	}
+	return cache.KeyOf(what, sets, t.info, t.pools, t.settings.Balance, t.settings.BalanceBy, args)
+}
+
+// Row is a row of the shard.
+type Row struct {
+	shardRow
+	in *rowSet
+}
+
+// From returns the file and line of each example in the row.
+func (r Row) From() []string { return r.in.sources(r.shardRow) }
+
+// EachRow calls use with each row and its index. what is the text that the user sees meanwhile.
+func (t *Tokenized) EachRow(ctx context.Context, what string, use func(i int, row Row) error) error {
+	i := -1
+	for _, set := range t.sets {
+		err := set.each(ctx, what, func(row shardRow) error {
+			i++
+			row.Pool = int(t.outlines[i].Pool)
+			return use(i, Row{shardRow: row, in: set})
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// AddedTargets returns the tokenizer's added tokens that have a loss in training, each with the first record that has it.
+func (t *Tokenized) AddedTargets() map[int32]string {
+	targets := map[int32]string{}
+	for _, set := range slices.Backward(t.sets) {
+		maps.Copy(targets, set.AddedTargets)
+	}
+	return targets
+}
+
+// Write writes the rows to path as a shard, and returns its hash. If the cache has the shard, path becomes a hard link to it.
+func (t *Tokenized) Write(ctx context.Context, path string) (shard.Hash, error) {
+	// The nodes start next, and need the memory that tokenizing used.
+	defer debug.FreeOSMemory()
+
+	key := t.key("shard")
+	if t.cache().LinkTo(key, path) {
+		if summary, err := shard.Verify(path); err == nil {
+			return summary.Hash, nil
+		}
+	}
+
+	if err := diskspace.Check(filepath.Dir(path), t.Index.Size()); err != nil {
+		return shard.Hash{}, fmt.Errorf("tokenized data: %w", err)
+	}
+
+	hash, err := t.Index.Write(path, func(add func(shard.Example) error) error {
+		return t.EachRow(ctx, "writing the tokenized dataset", func(_ int, row Row) error { return add(row.Example) })
+	})
 	if err != nil {
 		return hash, fmt.Errorf("tokenized data: %w", err)
 	}
 
-	// The nodes start next, and need the memory that tokenizing used.
-	debug.FreeOSMemory()
+	t.cache().LinkFrom(key, path)
 	return hash, nil
-}
-
-func examplesOf(rows []shardRow) []shard.Example {
-	all := make([]shard.Example, len(rows))
-	for i, row := range rows {
-		all[i] = row.Example
-	}
-	return all
 }
 
 // shardInfo returns the header of the shard.

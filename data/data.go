@@ -1,15 +1,12 @@
 package data
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 
-	"carillon/data/guess"
 	"carillon/data/records"
-	"carillon/data/schema"
 	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/job/tasks"
@@ -18,6 +15,8 @@ import (
 // Env provides the client of the Hugging Face Hub, and receives progress updates. A nil Env uses the default client.
 type Env interface {
 	Hub() hub.Client
+	// CachesDatasets reports whether a large dataset may be kept in the user's cache.
+	CachesDatasets() bool
 	// Progress reports the progress of a long operation. total is 0 if it is unknown. Calls are never concurrent.
 	Progress(what string, done, total int)
 }
@@ -25,6 +24,7 @@ type Env interface {
 type quiet struct{}
 
 func (quiet) Hub() hub.Client           { return hub.New(io.Discard) }
+func (quiet) CachesDatasets() bool      { return true }
 func (quiet) Progress(string, int, int) {}
 
 func orQuiet(env Env) Env {
@@ -36,13 +36,13 @@ func orQuiet(env Env) Env {
 
 // readAll reads all entries of the recipe's datasets, and then of its test_datasets. Test data is expected to have the
 // columns of the first dataset.
-func readAll(ctx context.Context, settings ReadSettings, base tasks.Base, env Env) ([]schema.Example, Report, error) {
-	var report Report
+func readAll(ctx context.Context, settings ReadSettings, base tasks.Base, env Env) (exampleSet, ReadReport, error) {
+	var report ReadReport
 	if len(settings.Datasets) == 0 {
 		return nil, report, errors.New("datasets: missing; expected at least one")
 	}
 
-	var all []schema.Example
+	var all exampleSet
 	for _, set := range recipeDatasets(settings.Data) {
 		examples, source, err := set.read(ctx, settings, base, report.Sources, env)
 		if err != nil {
@@ -63,7 +63,7 @@ func readAll(ctx context.Context, settings ReadSettings, base tasks.Base, env En
 // first of them are the defaults for a test dataset, and for a dataset with replay: true.
 func (s recipeDataset) read(
 	ctx context.Context, settings ReadSettings, base tasks.Base, earlierSources []Source, env Env,
-) ([]schema.Example, Source, error) {
+) (exampleSet, Source, error) {
 	o := guessOptions(settings.TaskType, settings, base)
 	o.SplitBy = settings.SplitBy
 	o.Like = settings.Like
@@ -87,6 +87,7 @@ func (s recipeDataset) read(
 type recipeDataset struct {
 	job.Dataset
 	key        string // such as datasets[0]
+	index      int    // position among the datasets and then the test_datasets
 	validation bool   // from test_datasets
 	set        int    // i+1 for datasets[i] if it has a sampling weight, otherwise 0
 }
@@ -94,13 +95,13 @@ type recipeDataset struct {
 // recipeDatasets returns the entries of the recipe's datasets, followed by the entries of its test_datasets.
 func recipeDatasets(keys job.Data) (sets []recipeDataset) {
 	for i, d := range keys.Datasets {
-		sets = append(sets, recipeDataset{Dataset: d, key: fmt.Sprintf("datasets[%d]", i)})
+		sets = append(sets, recipeDataset{Dataset: d, key: fmt.Sprintf("datasets[%d]", i), index: i})
 		if d.Fraction() > 0 {
 			sets[i].set = i + 1
 		}
 	}
 	for i, d := range keys.TestDatasets {
-		sets = append(sets, recipeDataset{Dataset: d, key: fmt.Sprintf("test_datasets[%d]", i), validation: true})
+		sets = append(sets, recipeDataset{Dataset: d, key: fmt.Sprintf("test_datasets[%d]", i), index: len(sets), validation: true})
 	}
 	return sets
 }
@@ -118,37 +119,3 @@ type DatasetError struct {
 
 func (e *DatasetError) Error() string { return e.Key + " " + e.Err.Error() }
 func (e *DatasetError) Unwrap() error { return e.Err }
-
-// readDataset reads one dataset. A dataset without examples is an error.
-func readDataset(
-	ctx context.Context, d recipeDataset, settings ReadSettings, o guess.Options, env Env,
-) ([]schema.Example, Source, error) {
-	examples, source, err := readFiles(ctx, d.Dataset, settings, o, orQuiet(env))
-	if err != nil {
-		return nil, source, err
-	}
-
-	switch {
-	case len(examples) == 0 && source.BadRows > 0:
-		return nil, source, fmt.Errorf("no examples: %s, all bad; the first: %s", plural(source.BadRows, "record"), source.BadRowErrors[0])
-	case len(examples) == 0 && source.NotSelected > 0:
-		return nil, source, fmt.Errorf("split: %s; it selects none of %s", d.Split, plural(source.NotSelected, "record"))
-	case len(examples) == 0:
-		return nil, source, errors.New("no examples")
-	}
-
-	for i := range examples {
-		examples[i].Validation = examples[i].Validation || d.validation
-		examples[i].Set = d.set
-		if encoders[settings.TaskType].byQuery {
-			examples[i].SplitKey = cmp.Or(examples[i].SplitKey, examples[i].Text)
-		}
-		examples[i].Stratum = stratumOf(examples[i].Record, settings.BalanceBy)
-	}
-
-	source.Path = d.Path
-	source.Replay = d.Replay
-	source.Examples = len(examples)
-	source.Validation = countValidation(examples)
-	return examples, source, nil
-}

@@ -30,7 +30,7 @@ func file(t *testing.T, name, text string) string {
 
 // read returns the examples of some datasets.
 func read(ctx context.Context, sets ...job.Dataset) ([]schema.Example, Report, error) {
-	return readAll(ctx, ReadSettings{Data: job.Data{Datasets: sets}}, tasks.Decoder, nil)
+	return readWhole(ctx, ReadSettings{Data: job.Data{Datasets: sets}}, tasks.Decoder, nil)
 }
 
 // equal compares examples without their records.
@@ -118,7 +118,7 @@ func TestReadPathErrors(t *testing.T) {
 		want string
 	}{
 		{nil, "datasets: missing"},
-		{[]job.Dataset{{Path: "s3://bucket/x.jsonl"}}, "datasets[0] s3://bucket/x.jsonl: s3:// is not supported"},
+		{[]job.Dataset{{Path: "gs://bucket/x.jsonl"}}, "datasets[0] gs://bucket/x.jsonl: gs:// is not supported"},
 	} {
 		if _, _, err := read(t.Context(), tt.sets...); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%v: err = %v; want %q", tt.sets, err, tt.want)
@@ -179,7 +179,7 @@ func TestSplitDoesNotDependOnFileOrOrder(t *testing.T) {
 				Type: schema.TypePromptCompletion, Completion: strconv.Itoa((i * step) % 100 / 2), From: fmt.Sprintf("%s:%d", from, i+1),
 			})
 		}
-		if err := splitAtRandom(examples, 0.2, 42); err != nil {
+		if err := splitExamples(examples, 0.2, 42); err != nil {
 			t.Fatal(err)
 		}
 
@@ -205,7 +205,7 @@ func TestSplitHoldsWholeGroupsOut(t *testing.T) {
 	}{{0, 0, 0}, {0.1, 2, 9}, {0.5, 10, 18}, {3, 3, 9}, {19, 10, 19}} {
 		for seed := range uint64(20) {
 			x := groups(3, 1, 7, 2, 5, 2)
-			if err := splitAtRandom(x, tt.size, seed); err != nil {
+			if err := splitExamples(x, tt.size, seed); err != nil {
 				t.Fatal(err)
 			}
 
@@ -227,7 +227,7 @@ func TestSplitDoesNotDependOnGroupOrder(t *testing.T) {
 	a := groups(1, 1, 1, 1, 1, 1, 1, 1)
 	b := groups(1, 1, 1, 1, 1, 1, 1, 1)
 	slices.Reverse(b)
-	if err := errors.Join(splitAtRandom(a, 0.5, 1), splitAtRandom(b, 0.5, 1)); err != nil {
+	if err := errors.Join(splitExamples(a, 0.5, 1), splitExamples(b, 0.5, 1)); err != nil {
 		t.Fatal(err)
 	}
 
@@ -251,7 +251,7 @@ func TestSplitRefuses(t *testing.T) {
 		{groups(2, 2), 0.9999, "with some left to train on"},
 		{held, 0.1, "test_datasets already provide 1 example;"},
 	} {
-		if err := splitAtRandom(tt.examples, tt.size, 1); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if err := splitExamples(tt.examples, tt.size, 1); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%v: err = %v; want %q", tt.size, err, tt.want)
 		}
 	}

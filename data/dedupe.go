@@ -1,11 +1,14 @@
 package data
 
 import (
+	"bytes"
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
 	"hash"
 	"math"
+	"slices"
 	"strings"
 
 	"golang.org/x/text/unicode/norm"
@@ -19,6 +22,53 @@ type contentHash [16]byte
 
 func (f contentHash) String() string { return hex.EncodeToString(f[:]) }
 
+func (f contentHash) compare(other contentHash) int { return bytes.Compare(f[:], other[:]) }
+
+// addHashes computes the hashes by which the examples are compared and split. Call it when their labels have their final spelling.
+func (s exampleSet) addHashes(ctx context.Context) error {
+	const what = "looking for duplicates"
+
+	type hashes struct {
+		Counts []byte // for each example, the number of its hashes
+		Bytes  []byte
+	}
+
+	hashExample := func(i int) ([]contentHash, error) {
+		x, err := s[i].load()
+		if err != nil {
+			return nil, err
+		}
+
+		input := inputOf(x)
+		return append([]contentHash{contentOf(x), input}, linksOf(x, input)...), nil
+	}
+
+	all, err := cached(s, what, nil, func() (all hashes, _ error) {
+		err := inParallel(ctx, len(s), hashExample, func(i int, list []contentHash) error {
+			s.showProgress(what, i)
+			all.Counts = append(all.Counts, byte(len(list)))
+			for _, h := range list {
+				all.Bytes = append(all.Bytes, h[:]...)
+			}
+			return nil
+		})
+		return all, err
+	})
+	if err != nil {
+		return err
+	}
+
+	flat := make([]contentHash, 0, len(all.Bytes)/len(contentHash{}))
+	for h := range slices.Chunk(all.Bytes, len(contentHash{})) {
+		flat = append(flat, contentHash(h))
+	}
+	for i, n := range all.Counts {
+		s[i].hashes = flat[:n:n]
+		flat = flat[n:]
+	}
+	return nil
+}
+
 // dropDuplicates counts the examples that equal an earlier one, and removes them if drop is set. A training example is
 // never a duplicate of a validation example, or vice versa. A long text may have been read as several consecutive
 // examples; such chunks are always kept.
@@ -30,14 +80,14 @@ func (s *exampleSet) dropDuplicates(drop bool) int {
 	seen := map[content]bool{}
 	inText := false // the previous example continues in this one
 
-	return s.countAndDrop(drop, func(x schema.Example) bool {
-		isChunk := inText || x.Continued
-		inText = x.Continued
+	return s.countAndDrop(drop, func(e entry) bool {
+		isChunk := inText || e.Continued
+		inText = e.Continued
 		if isChunk {
 			return false
 		}
 
-		key := content{contentHash: contentOf(x), validation: x.Validation}
+		key := content{contentHash: e.content(), validation: e.Validation}
 		duplicate := seen[key]
 		seen[key] = true
 		return duplicate
@@ -46,29 +96,29 @@ func (s *exampleSet) dropDuplicates(drop bool) int {
 
 // dropOverlap counts the training examples whose normalized input also occurs in a
 // validation example, and removes them if drop is set.
-func (s *exampleSet) dropOverlap(drop bool) int {
-	validation := s.validationInputs()
-	if len(validation) == 0 {
-		return 0
+func (s *exampleSet) dropOverlap(ctx context.Context, drop bool) (int, error) {
+	validation, err := s.validationInputs(ctx)
+	if err != nil {
+		return 0, err
 	}
-
-	return s.countAndDrop(drop, func(x schema.Example) bool { return !x.Validation && validation[inputOf(x)] })
+	return s.countAndDrop(drop, func(e entry) bool { return !e.Validation && validation[e.input()] }), nil
 }
 
-func (s exampleSet) validationInputs() map[contentHash]bool {
+func (s exampleSet) validationInputs(ctx context.Context) (map[contentHash]bool, error) {
 	validation := map[contentHash]bool{}
-	for _, x := range s {
-		if x.Validation {
-			validation[inputOf(x)] = true
-		}
-
-		// Scores such as similarity are symmetric: training on the pair (b, a) would reveal the score of the
-		// validation pair (a, b). So the reversed pair counts as a validation input too.
-		if x.Validation && x.Type == schema.TypeRegression && x.Text2 != "" {
-			validation[inputOf(schema.Example{Text: x.Text2, Text2: x.Text})] = true
+	for _, e := range s {
+		if e.Validation {
+			validation[e.input()] = true
 		}
 	}
-	return validation
+
+	// Scores such as similarity are symmetric: training on the pair (b, a) would reveal the score of the
+	// validation pair (a, b). So the reversed pair counts as a validation input too.
+	pairs, err := s.where(func(e entry) bool { return e.Validation && e.Type == schema.TypeRegression && e.IsPair }).load(ctx)
+	for _, x := range pairs {
+		validation[inputOf(schema.Example{Text: x.Text2, Text2: x.Text})] = true
+	}
+	return validation, err
 }
 
 // contentOf returns the hash of everything that an example trains on.
@@ -89,6 +139,10 @@ func contentOf(x schema.Example) contentHash {
 // inputOf returns the hash of an example's input, after NFKC normalization, lowercasing and collapsing white space. If
 // the input is empty, it hashes the completion instead.
 func inputOf(x schema.Example) contentHash {
+	if x.Type == schema.TypePretokenized {
+		return contentOf(schema.Example{Type: x.Type, TokenIDs: x.TokenIDs})
+	}
+
 	x = asHashed(x)
 
 	texts := []string{x.Text, x.Text2, x.Prompt}

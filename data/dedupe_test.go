@@ -23,7 +23,7 @@ func TestDropDuplicates(t *testing.T) {
 	}
 
 	for _, drop := range []bool{false, true} {
-		r := &Corpus{examples: examples}
+		r := corpusOf(examples...)
 		n := r.examples.dropDuplicates(drop)
 		want := len(examples)
 		if drop {
@@ -56,8 +56,8 @@ func TestDropOverlap(t *testing.T) {
 		},
 	} {
 		for _, drop := range []bool{false, true} {
-			r := &Corpus{examples: []schema.Example{completion("other", "z"), tt.train, asValidation(tt.validation)}}
-			n := r.examples.dropOverlap(drop)
+			r := corpusOf(completion("other", "z"), tt.train, asValidation(tt.validation))
+			n := must(r.examples.dropOverlap(t.Context(), drop))
 
 			left := 3
 			if drop {
@@ -113,7 +113,7 @@ func TestSplitKeepsAllClasses(t *testing.T) {
 		for i := range examples {
 			examples[i].SplitKey = string(rune('a' + i))
 		}
-		if err := splitAtRandom(examples, 4, seed); err != nil {
+		if err := splitExamples(examples, 4, seed); err != nil {
 			t.Fatal(err)
 		}
 
@@ -130,7 +130,7 @@ func TestSplitKeepsAllClasses(t *testing.T) {
 
 	examples := labeled("a", "b")
 	examples[1].SplitKey = "other"
-	if err := splitAtRandom(examples, 1, 1); err == nil || !strings.Contains(err.Error(), "last examples of some class") {
+	if err := splitExamples(examples, 1, 1); err == nil || !strings.Contains(err.Error(), "last examples of some class") {
 		t.Errorf("err = %v; want one about classes", err)
 	}
 }

@@ -6,6 +6,10 @@
 // [Corpus.Tokenize] produces rows of token ids, using data/chat for conversations. The rows are written as a shard, or
 // previewed as the model will see them.
 //
+// The data may be larger than memory. The parsed records and their tokens are on disk, in package data/cache, and only a small
+// entry for each example is in memory (examples.go). Whatever needs a pass over the texts is cached too, under a key that
+// covers all that it depends on.
+//
 // Examples keep the order of the data; package shard shuffles them. The same data, recipe and tokenizer give the same
 // examples on every machine.
 //

@@ -3,7 +3,6 @@ package data
 import (
 	"fmt"
 	"math"
-	"slices"
 
 	"carillon/data/schema"
 	"carillon/job/recipe"
@@ -51,12 +50,19 @@ func (t *exampleTokenizer) tokenizeDocuments(x schema.Example, inputs []schema.I
 
 // CheckTexts returns an error if an example has the wrong number of texts for an embedding model or a reranker.
 func CheckTexts(task tasks.Task, x schema.Example) error {
+	if err := newEntry(x).checkTexts(task); err != nil {
+		return fmt.Errorf("%s: %w", x.From, err)
+	}
+	return nil
+}
+
+func (e entry) checkTexts(task tasks.Task) error {
 	switch {
-	case x.Type == schema.TypeRegression && x.Text2 == "":
-		return fmt.Errorf("%s: task_type %s expects two texts with a score, and the record has one; set input to two columns", x.From, task)
-	case x.Type == schema.TypeClassification && x.Text2 != "":
-		return fmt.Errorf("%s: task_type %s expects one text with a class, and the record has two; set input to one column, "+
-			"or use a task for scored pairs", x.From, task)
+	case e.Type == schema.TypeRegression && !e.IsPair:
+		return fmt.Errorf("task_type %s expects two texts with a score, and the record has one; set input to two columns", task)
+	case e.Type == schema.TypeClassification && e.IsPair:
+		return fmt.Errorf("task_type %s expects one text with a class, and the record has two; set input to one column, "+
+			"or use a task for scored pairs", task)
 	}
 	return nil
 }
@@ -72,12 +78,12 @@ func CheckRankingBaseline(column string) error {
 // prepareScores checks the number of texts in each example, and that no score is below minScore. If the highest score
 // exceeds 1, it is stored in facts.Format.Unit as the divisor of all scores: ratings from 0 to 5 are divided by 5.
 func prepareScores(c *Corpus, settings taskSettings, facts *recipe.Data, minScore float64) error {
-	for _, x := range slices.Concat(c.examples, c.replayed) {
-		if err := CheckTexts(settings.TaskType, x); err != nil {
-			return err
+	for _, x := range c.withReplayed() {
+		if err := x.checkTexts(settings.TaskType); err != nil {
+			return fmt.Errorf("%s: %w", x.from(), err)
 		}
 		if x.Value < minScore {
-			return fmt.Errorf("%s: the score is %g; task_type %s expects at least %g", x.From, x.Value, settings.TaskType, minScore)
+			return fmt.Errorf("%s: the score is %g; task_type %s expects at least %g", x.from(), x.Value, settings.TaskType, minScore)
 		}
 		if x.Value > 1 {
 			facts.Format.Unit.Std = max(facts.Format.Unit.Std, float32(x.Value))

@@ -43,7 +43,8 @@ func TestQueriesAndDocuments(t *testing.T) {
 		c, spec, err := resolvedFor(t, tt.task, tt.record, 0)
 		got := fmt.Sprint(err)
 		if err == nil {
-			got = fmt.Sprintln(spec.TaskType, c.examples[0].Text, c.examples[0].Positives, c.examples[0].Negatives)
+			x := whole(c.examples)[0]
+			got = fmt.Sprintln(spec.TaskType, x.Text, x.Positives, x.Negatives)
 		}
 
 		if !strings.Contains(got, tt.want) {
@@ -67,8 +68,9 @@ func TestTextsArePairedWithinTheirClassAndSplit(t *testing.T) {
 		}
 
 		orders[i] = map[string]string{}
-		for _, x := range c.examples {
-			other := c.examples.where(func(y schema.Example) bool { return y.Text == x.Positives[0] })[0]
+		for _, x := range whole(c.examples) {
+			all := whole(c.examples)
+			other := all[slices.IndexFunc(all, func(y schema.Example) bool { return y.Text == x.Positives[0] })]
 			if other.Text == x.Text || other.Label != x.Label || other.Validation != x.Validation {
 				t.Errorf("%+v is paired with %+v", x, other)
 			}
@@ -92,7 +94,7 @@ func TestTheCandidatesOfAQueryStayTogether(t *testing.T) {
 		t.Fatalf("the unit is %v: %v", spec.Input.Unit, err)
 	}
 
-	for i, x := range c.examples {
+	for i, x := range whole(c.examples) {
 		if x.Validation != c.examples[i/4*4].Validation {
 			t.Errorf("%s is apart from the first record of its query", x.From)
 		}

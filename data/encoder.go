@@ -2,6 +2,7 @@ package data
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 
@@ -21,7 +22,7 @@ type encoder struct {
 	byQuery        bool     // by default, the validation split keeps all examples of one query (Text) together
 
 	// prepare checks the examples, and fills in the task-specific fields of facts, such as the labels. It must be idempotent.
-	prepare func(c *Corpus, settings taskSettings, facts *recipe.Data) error
+	prepare preparer
 	// check returns an error if the tokenizer lacks a token that examples of these types need.
 	check func(t *exampleTokenizer, types map[string]bool) error
 	// encode tokenizes an example. isContinuation is set if x is a chunk of text that continues the previous example.
@@ -30,7 +31,7 @@ type encoder struct {
 	// count updates the task-specific counters of the report for a kept example. r.Examples does not include x yet.
 	count func(r *Report, x schema.Example, tokenized tokenizedExample)
 	// warnings returns the task's warnings about the examples, given the settings and the tokenizer.
-	warnings func(t *exampleTokenizer, examples []schema.Example) []string
+	warnings func(ctx context.Context, t *exampleTokenizer, examples exampleSet) ([]string, error)
 	// completeInfo sets the task's own fields of the shard's header.
 	completeInfo func(info *shard.Info, tok *tokenizer.Tokenizer) error
 	// forEvaluation returns a row as the model would receive it in a validation batch. For example, masked_lm
@@ -41,6 +42,8 @@ type encoder struct {
 	// describe returns the task's part of the report.
 	describe func(r Report) description
 }
+
+type preparer func(ctx context.Context, c *Corpus, settings taskSettings, facts *recipe.Data) error
 
 // description is a task's part of the text of a Report.
 type description struct {

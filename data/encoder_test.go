@@ -1,6 +1,7 @@
 package data
 
 import (
+	"context"
 	"testing"
 
 	"carillon/data/schema"
@@ -60,7 +61,7 @@ func TestARecipeMayNameAnyTaskThatAcceptsItsRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	got, err := c.Describe(spec, false)
+	got, err := c.Describe(context.Background(), spec, false)
 	if err != nil || got.Task != task || got.Datasets[0].Type != schema.TypeRegression {
 		t.Errorf("task %s, datasets %+v, err %v", got.Task, got.Datasets, err)
 	}

@@ -7,8 +7,6 @@ import (
 	"math"
 	"slices"
 	"strings"
-
-	"carillon/data/schema"
 )
 
 // holdOutFold divides the examples into settings.NumFolds folds for cross-validation, and marks fold settings.Fold as the
@@ -37,7 +35,7 @@ func (v *ValidationSplit) holdOutFold(examples *exampleSet, settings ReadSetting
 	for i, key := range index.keys {
 		(*examples)[i].Validation = foldOf[key] == settings.Fold
 	}
-	v.Later = examples.drop(func(x schema.Example) bool { return v.byDate && foldOf[x.SplitKey] > settings.Fold })
+	v.Later = examples.drop(func(x entry) bool { return v.byDate && foldOf[x.SplitKey] > settings.Fold })
 
 	v.describe(*examples, settings.SplitBy)
 	v.How = strings.TrimSuffix(fmt.Sprintf("fold %d of %d, %s", settings.Fold, settings.NumFolds, v.How), ", ")
@@ -46,13 +44,13 @@ func (v *ValidationSplit) holdOutFold(examples *exampleSet, settings ReadSetting
 
 // keyIndex indexes examples by their split key.
 type keyIndex struct {
-	examples []schema.Example
+	examples exampleSet
 	keys     []string         // split key of each example
 	members  map[string][]int // indexes of the training examples, by split key
 }
 
 func (s exampleSet) indexByKey() keyIndex {
-	index := keyIndex{examples: s, keys: splitKeys(s, inputOf), members: map[string][]int{}}
+	index := keyIndex{examples: s, keys: splitKeys(s, entry.input), members: map[string][]int{}}
 	for i, x := range s {
 		if !x.Validation {
 			index.members[index.keys[i]] = append(index.members[index.keys[i]], i)

@@ -2,6 +2,7 @@ package data
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -28,13 +29,13 @@ func noGroup(int) string { return "" }
 
 func foldOf(t *testing.T, all []schema.Example, fold, folds int, byDate bool) (train, validation []schema.Example, later int) {
 	t.Helper()
-	c := &Corpus{examples: slices.Clone(all)}
+	c := corpusOf(slices.Clone(all)...)
 	v := ValidationSplit{byDate: byDate}
 	if err := v.holdOutFold(&c.examples, ReadSettings{Data: job.Data{NumFolds: folds, Fold: fold}, Seed: 1}); err != nil {
 		t.Fatal(err)
 	}
 
-	for _, x := range c.examples {
+	for _, x := range whole(c.examples) {
 		if x.Validation {
 			validation = append(validation, x)
 		} else {
@@ -98,7 +99,7 @@ func TestFoldsInTimeNeverTrainOnTheFuture(t *testing.T) {
 }
 
 func TestFoldsNeedGroups(t *testing.T) {
-	c := &Corpus{examples: withRareClass(30, func(i int) string { return fmt.Sprint(i % 3) })}
+	c := corpusOf(withRareClass(30, func(i int) string { return fmt.Sprint(i % 3) })...)
 	v := ValidationSplit{byDate: true}
 
 	err := v.holdOutFold(&c.examples, ReadSettings{Data: job.Data{NumFolds: 3, Fold: 1}})
@@ -113,24 +114,25 @@ func TestSharesAreNestedAndKeepEachClass(t *testing.T) {
 		share       float64
 		train, rare int
 	}{{0.01, 3, 1}, {0.25, 50, 5}, {0.5, 100, 10}, {1, 200, 20}} {
-		c := &Corpus{examples: append(withRareClass(200, noGroup), schema.Example{Text: "held out", Validation: true})}
+		c := corpusOf(append(withRareClass(200, noGroup), schema.Example{Text: "held out", Validation: true})...)
 		removed := c.examples.keepFraction(tt.share, 1)
 		got := c.Len() - 1
-		if got != tt.train || countRare(c.examples) != tt.rare || countValidation(c.examples) != 1 || removed != 200-got {
-			t.Errorf("share %v: %d examples, %d of them rare; want %d and %d", tt.share, got, countRare(c.examples), tt.train, tt.rare)
+		if got != tt.train || countRare(whole(c.examples)) != tt.rare || c.examples.countValidation() != 1 || removed != 200-got {
+			t.Errorf("share %v: %d examples, %d of them rare; want %d and %d",
+				tt.share, got, countRare(whole(c.examples)), tt.train, tt.rare)
 		}
 
 		for _, x := range smaller {
-			if !slices.ContainsFunc(c.examples, func(y schema.Example) bool { return y.Text == x.Text }) {
+			if !slices.ContainsFunc(whole(c.examples), func(y schema.Example) bool { return y.Text == x.Text }) {
 				t.Errorf("share %v lacks example %s of the smaller one", tt.share, x.Text)
 			}
 		}
-		smaller = c.examples
+		smaller = whole(c.examples)
 	}
 }
 
 func TestReplayGivesAwayNoGroupAndNoFuture(t *testing.T) {
-	c := &Corpus{examples: []schema.Example{{Text: "a", SplitKey: "2020-01-01"}, {Text: "b", SplitKey: "2020-02-01", Validation: true}}}
+	c := corpusOf(schema.Example{Text: "a", SplitKey: "2020-01-01"}, schema.Example{Text: "b", SplitKey: "2020-02-01", Validation: true})
 	for _, tt := range []struct {
 		text, group  string
 		byDate, want bool
@@ -139,7 +141,7 @@ func TestReplayGivesAwayNoGroupAndNoFuture(t *testing.T) {
 		{"c", "2020-03-01", false, false}, {"c", "2020-03-01", true, true},
 	} {
 		c.report.Split.byDate = tt.byDate
-		if c.leaksValidation()(schema.Example{Text: tt.text, SplitKey: tt.group}) != tt.want {
+		if must(c.leaksValidation(t.Context()))(setOf(schema.Example{Text: tt.text, SplitKey: tt.group})[0]) != tt.want {
 			t.Errorf("%+v", tt)
 		}
 	}
@@ -153,7 +155,7 @@ func TestFoldsKeepEqualInputsTogether(t *testing.T) {
 	}
 
 	train, validation, _ := foldOf(t, all, 1, 4, false)
-	if n := (&Corpus{examples: train}).CountTrained(validation); n > 0 || len(validation) != 10 {
+	if n := must(corpusOf(train...).CountTrained(t.Context(), validation)); n > 0 || len(validation) != 10 {
 		t.Errorf("%d of %d validation examples are trained on", n, len(validation))
 	}
 }
@@ -167,8 +169,8 @@ func TestRareClassesAreWeightedUnlessTheRecipeDecides(t *testing.T) {
 		{100, "labels=common,rare,absent", "[]"},
 	} {
 		r, _ := recipe.New("b", job.Dataset{Path: "d"}).With("labels=common,rare", tt.set)
-		c := &Corpus{examples: withRareClass(tt.examples, noGroup)}
-		spec, err := c.Resolve(r, &recipe.Facts{}, false)
+		c := corpusOf(withRareClass(tt.examples, noGroup)...)
+		spec, err := c.Resolve(context.Background(), r, &recipe.Facts{}, false)
 		if got := fmt.Sprint(spec.ClassWeights); got != tt.want || err != nil || (spec.Balance == "weights") != (got != "[]") {
 			t.Errorf("%+v: balance %s with %s, %v", tt, spec.Balance, got, err)
 		}

@@ -1,10 +1,13 @@
 package data
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"encoding/hex"
 	"encoding/json"
 	"hash"
+	"iter"
 	"math"
 
 	"carillon/data/chat"
@@ -12,24 +15,57 @@ import (
 	"carillon/data/schema"
 )
 
-// Hash returns the hash of all examples in their order, including the validation split. The
-// files and lines that they came from do not count.
-func (c *Corpus) Hash() [sha256.Size]byte {
-	h := c.examples.hash()
-	if c.replayed != nil {
-		h.Write(c.replayed.hash().Sum(nil))
-	}
-	return [sha256.Size]byte(h.Sum(nil))
+// Hashes identify the examples of a corpus. The lines that they came from do not count.
+type Hashes struct {
+	// Examples is the SHA-256 in hex of all examples in their order, including the validation split.
+	Examples string
+
+	// Files maps the path of each file to the SHA-256 in hex of its examples. These hashes do not depend on which examples
+	// are marked for validation.
+	Files map[string]string
 }
 
-func (s exampleSet) hash() hash.Hash {
-	h := sha256.New()
-	var b []byte
-	for i := range s {
-		b = appendExample(b[:0], &s[i])
-		h.Write(b)
-	}
-	return h
+// Hashes hashes the examples.
+func (c *Corpus) Hashes(ctx context.Context) (Hashes, error) {
+	return scan(ctx, c.withReplayed(), "hashing the examples", c.Len(), func(examples iter.Seq[schema.Example]) Hashes {
+		all := sha256.New()
+		replayed := sha256.New()
+		files := map[string]hash.Hash{}
+
+		var b []byte
+		count := 0
+		for x := range examples {
+			b = appendExample(b[:0], &x)
+			count++
+			if count <= c.Len() {
+				all.Write(b)
+			} else {
+				replayed.Write(b)
+			}
+
+			file := ""
+			if x.Record.File != nil {
+				file = x.Record.File.Name
+			}
+			if files[file] == nil {
+				files[file] = sha256.New()
+			}
+
+			x.Validation = false
+			b = appendExample(b[:0], &x)
+			files[file].Write(b)
+		}
+
+		if c.replayed != nil {
+			all.Write(replayed.Sum(nil))
+		}
+
+		hashes := Hashes{Examples: hex.EncodeToString(all.Sum(nil)), Files: map[string]string{}}
+		for file, h := range files {
+			hashes.Files[file] = hex.EncodeToString(h.Sum(nil))
+		}
+		return hashes
+	})
 }
 
 // appendExample serializes x for hashing, without its From and Record fields. Different examples give different bytes.
@@ -64,8 +100,12 @@ func appendExample(b []byte, x *schema.Example) []byte {
 	return append(b, chatDetails(x)...)
 }
 
-// appendLists appends an example's lists of words, labels or documents, if it has any.
+// appendLists appends an example's lists of tokens, words, labels or documents, if it has any.
 func appendLists(b []byte, x *schema.Example) []byte {
+	if len(x.TokenIDs)+len(x.TokenLabels) > 0 {
+		return appendIDs(appendIDs(b, x.TokenIDs), x.TokenLabels)
+	}
+
 	// When an embedding model trains on labeled texts, Positives is filled in later, with another text of the same
 	// class. That text is not part of the example's own content, so documents are hashed only if there is no label.
 	hasDocuments := len(x.Positives)+len(x.Negatives) > 0 && x.Label == ""
@@ -113,6 +153,14 @@ func chatDetails(x *schema.Example) []byte {
 	}
 	text, _ := json.Marshal([]any{x.Tools, all})
 	return text
+}
+
+func appendIDs(b []byte, ids []int32) []byte {
+	b = binary.AppendUvarint(b, uint64(len(ids)))
+	for _, id := range ids {
+		b = binary.LittleEndian.AppendUint32(b, uint32(id))
+	}
+	return b
 }
 
 func appendText(b []byte, s string) []byte {

@@ -12,8 +12,8 @@ import (
 // Changing any field but those that say where an example is from changes the hash. The test covers fields that are added
 // later, too.
 func TestHashIncludesEveryField(t *testing.T) {
-	hash := func(x schema.Example) [32]byte { return (&Corpus{examples: []schema.Example{x, {}}}).Hash() }
-	seen := map[[32]byte]string{hash(schema.Example{}): "nothing"}
+	hash := func(x schema.Example) string { return must(corpusOf(x, schema.Example{}).Hashes(t.Context())).Examples }
+	seen := map[string]string{hash(schema.Example{}): "nothing"}
 	for i := range reflect.TypeFor[schema.Example]().NumField() {
 		var x schema.Example
 		name := reflect.TypeFor[schema.Example]().Field(i).Name

@@ -1,9 +1,11 @@
 package data
 
 import (
+	"context"
 	"math"
 	"slices"
 
+	"carillon/data/cache"
 	"carillon/job/tasks"
 	"carillon/shard"
 )
@@ -12,15 +14,35 @@ import (
 // the label frequencies of the training set, with add-one smoothing. Without it, training spends its first steps on learning
 // these frequencies, and with many rare labels it may learn nothing else (Lin et al. 2017, "Focal Loss for Dense Object
 // Detection", section 3.3).
-func (t *Tokenized) HeadBias() []float32 {
-	counts, rows := t.labelCounts()
+func (t *Tokenized) HeadBias(ctx context.Context) ([]float32, error) {
+	counts, err := cache.Value(t.cache(), t.key("labels"), func() (c labelCounts, _ error) {
+		c.Labels = make([]float64, len(t.settings.Labels))
+		err := t.EachRow(ctx, "counting the labels", func(_ int, row Row) error {
+			c.add(row.Example, t.pools)
+			return nil
+		})
+		return c, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return counts.bias(t.settings.TaskType, t.settings.ClassWeights), nil
+}
+
+// labelCounts holds the expected count of each label in an epoch, and the number of rows in an epoch.
+type labelCounts struct {
+	Labels []float64
+	Rows   float64
+}
+
+func (c labelCounts) bias(task tasks.Task, classWeights []float64) []float32 {
 	var odds []float64
-	if t.settings.TaskType == tasks.MultiLabel {
-		for _, k := range counts {
-			odds = append(odds, (k+1)/(max(0, rows-k)+1))
+	if task == tasks.MultiLabel {
+		for _, k := range c.Labels {
+			odds = append(odds, (k+1)/(max(0, c.Rows-k)+1))
 		}
 	} else {
-		odds = relativeFrequencies(counts, t.settings.ClassWeights)
+		odds = relativeFrequencies(c.Labels, classWeights)
 	}
 
 	bias := make([]float32, len(odds))
@@ -35,28 +57,23 @@ func (t *Tokenized) HeadBias() []float32 {
 	return bias
 }
 
-// labelCounts returns the expected count of each label in an epoch, and the number of rows in an epoch. With weighted
-// sampling, each row counts as often as an epoch draws it on average.
-func (t *Tokenized) labelCounts() (counts []float64, rows float64) {
-	counts = make([]float64, len(t.settings.Labels))
-	for _, row := range t.rows {
-		if row.Validation {
-			continue
-		}
+// add counts a training row. With weighted sampling, it counts as often as an epoch draws it on average.
+func (c *labelCounts) add(row shard.Example, pools []shard.Pool) {
+	if row.Validation {
+		return
+	}
 
-		draws := 1.0
-		if t.pools != nil {
-			draws = float64(t.pools[row.Pool].Draws) / float64(t.pools[row.Pool].Examples)
-		}
+	draws := 1.0
+	if pools != nil {
+		draws = float64(pools[row.Pool].Draws) / float64(pools[row.Pool].Examples)
+	}
 
-		rows += draws
-		for _, class := range row.Labels {
-			if class != shard.Ignore {
-				counts[class] += draws
-			}
+	c.Rows += draws
+	for _, class := range row.Labels {
+		if class != shard.Ignore {
+			c.Labels[class] += draws
 		}
 	}
-	return counts, rows
 }
 
 // relativeFrequencies returns (count+1) / (mean count+1) for each class, which is 1 if the classes are balanced. The counts

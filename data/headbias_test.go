@@ -5,7 +5,6 @@ import (
 	"slices"
 	"testing"
 
-	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/shard"
 )
@@ -27,18 +26,17 @@ func TestHeadBias(t *testing.T) {
 		{name: "words", task: tasks.TokenCls, labels: [][]int32{{shard.Ignore, 0, 0, 1}, {0, 0, 0}}, want: []float32{0.405, -0.693}},
 		{name: "label sets", task: tasks.MultiLabel, labels: [][]int32{{0}, {0}, {}}, want: []float32{0.405, -1.386}}, // ln 3/2, ln 1/4
 	} {
-		objective := job.Objective{TaskType: tt.task, Labels: []string{"a", "b"}, ClassWeights: tt.weights}
-		data := Tokenized{settings: rowSettingsOf(job.Spec{Objective: objective}), pools: tt.pools}
-		data.rows = []shardRow{{Example: shard.Example{Labels: []int32{1}, Validation: true}}}
+		counts := labelCounts{Labels: make([]float64, 2)}
+		counts.add(shard.Example{Labels: []int32{1}, Validation: true}, tt.pools)
 		for _, labels := range tt.labels {
 			row := shard.Example{Labels: labels}
 			if tt.pools != nil {
 				row.Pool = int(labels[0])
 			}
-			data.rows = append(data.rows, shardRow{Example: row})
+			counts.add(row, tt.pools)
 		}
 
-		if got := data.HeadBias(); !slices.Equal(got, tt.want) {
+		if got := counts.bias(tt.task, tt.weights); !slices.Equal(got, tt.want) {
 			t.Errorf("%s: the bias is %v, want %v", tt.name, got, tt.want)
 		}
 	}

@@ -1,6 +1,8 @@
 package data
 
 import (
+	"context"
+	"iter"
 	"slices"
 	"strings"
 
@@ -11,7 +13,7 @@ import (
 // inputFormat describes how a record is turned into the model's input, so that inference can do the same. It uses the
 // column names of the first dataset. It sets only what follows from the data; settings such as source_prefix are added
 // later, when the recipe is resolved.
-func (c *Corpus) inputFormat() job.InputFormat {
+func (c *Corpus) inputFormat(ctx context.Context) (_ job.InputFormat, err error) {
 	var d job.Dataset
 	if len(c.report.Sources) > 0 {
 		d = c.report.Sources[0].Dataset
@@ -20,6 +22,11 @@ func (c *Corpus) inputFormat() job.InputFormat {
 	f := job.InputFormat{
 		Dataset:  &d,
 		Template: c.examples.template(d),
+	}
+
+	// At inference, a model that was trained on token ids reads ordinary texts.
+	if d.Type == schema.TypePretokenized {
+		return job.InputFormat{}, nil
 	}
 
 	if columns := d.InputColumns(); columns != nil {
@@ -32,48 +39,49 @@ func (c *Corpus) inputFormat() job.InputFormat {
 	}
 
 	if f.IsChat() {
-		f.System = c.examples.commonSystem()
+		chats := c.examples.where(func(e entry) bool { return e.IsChat })
+		f.System, err = chats.commonSystem(ctx, "", systemMessage)
 	}
 	if f.Template == job.AlpacaPrompt && d.FieldSystem != "" {
-		f.System = c.examples.commonValue(d.FieldSystem)
+		f.System, err = c.examples.commonSystem(ctx, d.FieldSystem, func(x schema.Example) string {
+			text, _ := x.Record.Fields[d.FieldSystem].(string)
+			return text
+		})
 	}
-	return f
+	return f, err
 }
 
-// commonValue returns the text that all records have in a field, or "" if they differ.
-func (s exampleSet) commonValue(field string) string {
-	text, _ := s[0].Record.Fields[field].(string)
-	if !s.all(func(x schema.Example) bool { return x.Record.Fields[field] == text }) {
-		return ""
-	}
-	return text
+// commonSystem returns the system message that all examples have, or "" if they differ. systemOf reads it from the named field, or
+// from the conversation if field is "".
+func (s exampleSet) commonSystem(ctx context.Context, field string, systemOf func(schema.Example) string) (string, error) {
+	return scan(ctx, s, "comparing the system messages", field, func(examples iter.Seq[schema.Example]) (common string) {
+		for x := range examples {
+			text := systemOf(x)
+			if text == "" || (common != "" && text != common) {
+				return ""
+			}
+			common = text
+		}
+		return common
+	})
 }
 
 // template returns the prompt style that all examples share, such as job.ChatPrompt, or "" if they share none. Plain texts
 // among conversations are ignored, because they have no prompts. d is the first dataset.
 func (s exampleSet) template(d job.Dataset) string {
 	instructs := schema.ComparesAnswers(d.Type) && schema.HasInstructions(d)
-	fitsAlpaca := func(x schema.Example) bool { return x.Type == schema.TypeAlpaca || (instructs && !isChat(x)) }
-	fitsChats := func(x schema.Example) bool { return isChat(x) || x.Type == schema.TypeText }
+	fitsAlpaca := func(e entry) bool { return e.Type == schema.TypeAlpaca || (instructs && !e.IsChat) }
+	fitsChats := func(e entry) bool { return e.IsChat || e.Type == schema.TypeText }
 
 	switch {
 	case s.all(fitsAlpaca):
 		return job.AlpacaPrompt
-	case !slices.ContainsFunc(s, isChat) || !s.all(fitsChats):
+	case !s.hasChats() || !s.all(fitsChats):
 		return ""
 	case d.Type == schema.TypeInstruction, instructs:
 		return job.InstructionPrompt
 	}
 	return job.ChatPrompt
-}
-
-// commonSystem returns the system message that all conversations share, or "" if they differ. s must contain a conversation.
-func (s exampleSet) commonSystem() string {
-	system := systemMessage(s[slices.IndexFunc(s, isChat)])
-	if !s.all(func(x schema.Example) bool { return !isChat(x) || systemMessage(x) == system }) {
-		return ""
-	}
-	return system
 }
 
 // systemMessage returns the text of a conversation's system message, or "".
@@ -85,9 +93,24 @@ func systemMessage(x schema.Example) string {
 }
 
 // LacksTaskPrefix reports whether a model lists task prefixes, but the format has no source_prefix, and no prompt begins with one.
-func LacksTaskPrefix(prefixes []string, f job.InputFormat, examples []schema.Example) bool {
-	hasPrefix := func(x schema.Example) bool {
-		return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(x.Prompt, strings.TrimSpace(prefix)) })
+func LacksTaskPrefix(prefixes []string, f job.InputFormat, examples iter.Seq[schema.Example]) bool {
+	if len(prefixes) == 0 || f.SourcePrefix != "" {
+		return false
 	}
-	return len(prefixes) > 0 && f.SourcePrefix == "" && !slices.ContainsFunc(examples, hasPrefix)
+
+	for x := range examples {
+		if slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(x.Prompt, strings.TrimSpace(prefix)) }) {
+			return false
+		}
+	}
+	return true
+}
+
+// LacksTaskPrefix applies the function of that name to the corpus.
+func (c *Corpus) LacksTaskPrefix(ctx context.Context, prefixes []string, f job.InputFormat) (bool, error) {
+	args := []any{prefixes, f.SourcePrefix}
+
+	return scan(ctx, c.examples, "looking for task prefixes", args, func(examples iter.Seq[schema.Example]) bool {
+		return LacksTaskPrefix(prefixes, f, examples)
+	})
 }

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"context"
 	"io"
 	"reflect"
 	"testing"
@@ -110,7 +111,7 @@ func firstExample(t *testing.T, spec job.Spec) (schema.Example, job.InputFormat)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return c.examples[0], resolved.Input
+	return whole(c.examples)[0], resolved.Input
 }
 
 func said(conversation []chat.Message) (all []string) {
@@ -122,10 +123,10 @@ func said(conversation []chat.Message) (all []string) {
 
 func TestPlainTextsLeaveConversationsTheirFormat(t *testing.T) {
 	talk := schema.Example{Type: schema.TypeMessages, Messages: []chat.Message{{Role: "user", Content: "a"}}}
-	c := &Corpus{examples: exampleSet{text("b"), talk}}
+	c := corpusOf(text("b"), talk)
 
 	facts := recipe.Facts{Learned: job.InputFormat{Template: job.ChatPrompt, System: "You are Pip."}}
-	spec, err := c.Resolve(recipe.New("base", job.Dataset{Path: "mixed.jsonl"}), &facts, false)
+	spec, err := c.Resolve(context.Background(), recipe.New("base", job.Dataset{Path: "mixed.jsonl"}), &facts, false)
 	if err != nil || !spec.Input.IsChat() || spec.Input.System != facts.Learned.System {
 		t.Errorf("format %+v, error %v", spec.Input, err)
 	}

@@ -37,7 +37,7 @@ func (s *exampleSet) dropUnlabeled(labels []string) (removed int, inDoubt bool) 
 		}
 	}
 
-	removed = s.drop(func(x schema.Example) bool { return x.Label == unlabeled })
+	removed = s.drop(func(e entry) bool { return e.Label == unlabeled })
 	return removed, false
 }
 

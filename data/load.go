@@ -2,51 +2,90 @@ package data
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
+	"carillon/shard"
 )
 
-// Corpus holds the examples of a recipe's datasets, after the validation split and the
-// removal of duplicates.
+// Corpus holds the examples of a recipe's datasets, after the validation split and the removal of duplicates. Their texts are on
+// disk, so the methods that need them can fail.
 type Corpus struct {
 	examples exampleSet
 	replayed exampleSet // examples of datasets with replay: true, mixed in to reduce forgetting; nil if there are none
-	report   Report
+	report   ReadReport
+
+	templateWarnings []string // problems with the chat template
+	tokens           tokenStore
 }
 
 // Len returns the number of examples.
 func (c *Corpus) Len() int { return len(c.examples) }
 
-// Examples returns all examples but the replayed ones, in the order of the data. Do not change them.
-func (c *Corpus) Examples() []schema.Example { return c.examples }
+// Examples reads all examples but the replayed ones into memory, in the order of the data.
+func (c *Corpus) Examples(ctx context.Context) ([]schema.Example, error) { return c.examples.load(ctx) }
 
-// withReplayed yields all examples, and then the replayed ones.
-func (c *Corpus) withReplayed(yield func(schema.Example) bool) {
-	for _, set := range []exampleSet{c.examples, c.replayed} {
-		for _, x := range set {
-			if !yield(x) {
-				return
-			}
+// Validation reads the validation examples into memory, in the order of the data.
+func (c *Corpus) Validation(ctx context.Context) ([]schema.Example, error) {
+	return c.examples.where(isValidation).load(ctx)
+}
+
+// TrainingSample reads a random sample of at most n training examples, which depends on no seed. The sample ends early with the
+// example for which isLast, unless it is nil, returns true. The result is in the order of the data.
+func (c *Corpus) TrainingSample(ctx context.Context, n int, isLast func(schema.Example) bool) ([]schema.Example, error) {
+	var training []int
+	for i, e := range c.examples {
+		if !e.Validation {
+			training = append(training, i)
 		}
 	}
+
+	chosen := map[int]schema.Example{}
+	for k := range min(n, len(training)) {
+		i := training[shard.EvalOrder(k, len(training))]
+		x, err := c.examples[i].load()
+		if err != nil {
+			return nil, err
+		}
+
+		chosen[i] = x
+		if ctx.Err() != nil || (isLast != nil && isLast(x)) {
+			break
+		}
+	}
+
+	var sample []schema.Example
+	for _, i := range slices.Sorted(maps.Keys(chosen)) {
+		sample = append(sample, chosen[i])
+	}
+	return sample, ctx.Err()
+}
+
+// withReplayed returns all examples, and then the replayed ones. Do not change the result.
+func (c *Corpus) withReplayed() exampleSet {
+	if c.replayed == nil {
+		return c.examples
+	}
+	return slices.Concat(c.examples, c.replayed)
 }
 
 // Sources describes the datasets.
 func (c *Corpus) Sources() []Source { return c.report.Sources }
 
-// SetSplitKeys sets each example's SplitKey from the named column, like split_by. It does nothing if the column does not
-// exist. An example without a value in it gets an empty SplitKey. The corpus must have a single dataset.
-func (c *Corpus) SetSplitKeys(name string) {
+// SetSplitKeys sets the SplitKey of some of the corpus's examples from the named column, like split_by. It does nothing if the column
+// does not exist. An example without a value in it gets an empty SplitKey. The corpus must have a single dataset.
+func (c *Corpus) SetSplitKeys(examples []schema.Example, name string) {
 	column := c.report.Sources[0].Reading.Column(name)
 	if column == nil {
 		return
 	}
 
-	for i, x := range c.examples {
-		c.examples[i].SplitKey, _ = splitKeyOf(x.Record, column) // The key is "" on error.
+	for i, x := range examples {
+		examples[i].SplitKey, _ = splitKeyOf(x.Record, column) // The key is "" on error.
 	}
 }
 
@@ -71,7 +110,7 @@ func Read(ctx context.Context, settings ReadSettings, base tasks.Base, env Env) 
 		return nil, err
 	}
 
-	err = c.split(settings, env)
+	err = c.split(ctx, settings, env)
 	return c, err
 }
 
@@ -91,8 +130,9 @@ func Open(ctx context.Context, r recipe.Recipe, facts *recipe.Facts, base tasks.
 	}
 
 	facts.Split.Examples = c.Len()
+	facts.Split.MeanTokens = c.examples.meanTokens()
 	if !r.Has("val_set_size") && !spec.HasValidation() {
-		facts.Split.Impossible = !c.report.Split.canHoldOut(c.examples, recipe.ValidationSize(c.Len()), settings)
+		facts.Split.Impossible = !c.report.Split.canHoldOut(c.examples, facts.Split.ValidationSize(), settings)
 	}
 
 	spec, _, err = recipe.Resolve(r, *facts)
@@ -100,7 +140,7 @@ func Open(ctx context.Context, r recipe.Recipe, facts *recipe.Facts, base tasks.
 		return nil, err
 	}
 
-	err = c.split(ReadSettingsOf(spec), env)
+	err = c.split(ctx, ReadSettingsOf(spec), env)
 	return c, err
 }
 
@@ -115,27 +155,31 @@ func readExamples(ctx context.Context, settings ReadSettings, base tasks.Base, e
 	c.setReplayedAside(settings.Data)
 	c.report.Split.byDate = hasDates(c.report.Sources, settings.SplitBy)
 
-	orQuiet(env).Progress("looking for duplicates", 0, 0)
-	c.report.Spellings = c.examples.mergeSpellings(settings.Labels)
+	if c.report.Spellings, err = c.examples.mergeSpellings(ctx, settings.Labels); err != nil {
+		return nil, err
+	}
+	if err := c.examples.addHashes(ctx); err != nil {
+		return nil, err
+	}
+
 	c.report.Duplicates = c.examples.dropDuplicates(settings.DatasetExactDeduplication)
 	c.report.DuplicatesDropped = settings.DatasetExactDeduplication
-	c.tidyReplayed(settings)
-	return c, nil
+	return c, c.tidyReplayed(ctx, settings)
 }
 
 // split holds out the validation set. It then applies train_share, remove_overlap and swap to the training set.
-func (c *Corpus) split(settings ReadSettings, env Env) error {
-	env = orQuiet(env)
-
-	env.Progress("splitting off the validation set", 0, 0)
+func (c *Corpus) split(ctx context.Context, settings ReadSettings, env Env) error {
+	orQuiet(env).Progress("splitting off the validation set", 0, 0)
 	if err := c.report.Split.holdOut(&c.examples, settings); err != nil {
 		return err
 	}
 	c.report.NotInSubset = c.examples.keepFraction(settings.TrainShare, settings.Seed)
 
-	env.Progress("looking for overlap with the validation examples", 0, 0)
-	c.report.Overlap = c.examples.dropOverlap(settings.RemoveOverlap)
+	var err error
+	if c.report.Overlap, err = c.examples.dropOverlap(ctx, settings.RemoveOverlap); err != nil {
+		return err
+	}
 	c.report.OverlapDropped = settings.RemoveOverlap
 
-	return c.report.Swapped.add(&c.examples, settings.Data)
+	return c.report.Swapped.add(ctx, &c.examples, settings.Data)
 }

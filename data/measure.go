@@ -3,15 +3,16 @@ package data
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 
+	"carillon/data/cache"
 	"carillon/data/chat"
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
+	"carillon/shard"
 )
 
 // Measure adds the number and the lengths of the examples to facts, the properties from which the recipe's defaults are
@@ -19,7 +20,7 @@ import (
 //
 // If the chat template puts no end token after an answer, the model could not learn to stop. Measure then stores a
 // repaired template in facts.
-func (c *Corpus) Measure(ctx context.Context, r recipe.Recipe, facts *recipe.Facts, tok *tokenizer.Tokenizer, env Env) (job.Spec, error) {
+func (c *Corpus) Measure(ctx context.Context, r recipe.Recipe, facts *recipe.Facts, tok *tokenizer.Tokenizer) (job.Spec, error) {
 	spec, _, err := recipe.Resolve(r, *facts)
 	if err != nil {
 		return spec, err
@@ -38,13 +39,13 @@ func (c *Corpus) Measure(ctx context.Context, r recipe.Recipe, facts *recipe.Fac
 		return spec, err
 	}
 
-	facts.Tokens = c.count(spec.Data, spec.SamplePacking)
-	if err := c.measureLengths(ctx, r, spec, facts, tok, env); err != nil {
+	facts.Tokens = c.count(spec.Data)
+	if err := c.measureLengths(ctx, r, spec, facts, tok); err != nil {
 		return spec, err
 	}
 
 	if spec.TaskType == tasks.GRPO {
-		facts.Tokens.StopTokens, facts.Tokens.ReasoningTags, err = AnswerDelimiters(c.examples, spec.Input, tok)
+		facts.Tokens.StopTokens, facts.Tokens.ReasoningTags, err = AnswerDelimiters(c.examples.hasChats(), spec.Input, tok)
 		if err != nil {
 			return spec, err
 		}
@@ -58,39 +59,24 @@ func (c *Corpus) Measure(ctx context.Context, r recipe.Recipe, facts *recipe.Fac
 }
 
 // count returns a recipe.Tokens with the fields that are known before tokenizing, such as the number of examples.
-func (c *Corpus) count(keys job.Data, packed bool) recipe.Tokens {
+func (c *Corpus) count(keys job.Data) recipe.Tokens {
 	facts := recipe.Tokens{Examples: c.taskExamples(keys)}
 
-	isPlainText := func(x schema.Example) bool { return x.Type == schema.TypeText }
-	facts.ReplaysText = slices.ContainsFunc(c.replayed, isPlainText)
-	facts.OnlyText = !slices.ContainsFunc(c.examples, func(x schema.Example) bool { return !isPlainText(x) })
-	if !packed && !slices.ContainsFunc(c.examples, isPlainText) {
-		facts.Validation = countValidation(c.examples)
-	}
+	facts.ReplaysText = c.replayed.hasType(schema.TypeText)
+	facts.OnlyText = c.examples.all(func(e entry) bool { return e.Type == schema.TypeText })
 	return facts
 }
 
 // measureLengths tokenizes the data, and stores in facts.Tokens the lengths from which defaults such as sequence_len are
 // derived. The length limits in spec are provisional. The model's context length is checked later, by Tokenize.
 func (c *Corpus) measureLengths(
-	ctx context.Context, r recipe.Recipe, spec job.Spec, facts *recipe.Facts, tok *tokenizer.Tokenizer, env Env,
+	ctx context.Context, r recipe.Recipe, spec job.Spec, facts *recipe.Facts, tok *tokenizer.Tokenizer,
 ) (err error) {
-	var rows []shardRow
-	var report Report
-
+	// The default sequence_len may rise to fit the data, so that answers are not cut off.
 	if recipe.LimitFollowsData(r, spec, *facts) {
-		// The default sequence_len may rise to fit the data, so that answers are not cut off. This first pass finds the
-		// examples' full lengths. An example above the provisional limit may fit the final one, so it is no error yet.
-		lenient := rowSettingsOf(spec)
-		if lenient.ExcessLengthStrategy == "error" {
-			lenient.ExcessLengthStrategy = "drop"
-		}
-		rows, report, err = c.tokenizeRows(ctx, lenient, tok, 0, env)
-		if err != nil && !errors.Is(err, errEmpty) {
+		if facts.Tokens.Records, err = c.fullLengths(ctx, rowSettingsOf(spec).tokenSettings, tok); err != nil {
 			return err
 		}
-
-		facts.Tokens.Records = report.recordLengths
 		if spec, _, err = recipe.Resolve(r, *facts); err != nil {
 			return err
 		}
@@ -102,56 +88,84 @@ func (c *Corpus) measureLengths(
 		return nil
 	}
 
-	// If the pass above has run, and has neither dropped nor truncated an example, reuse its rows. Otherwise tokenize
-	// with the final length limit.
 	settings := rowSettingsOf(spec)
-	if rows == nil || report.Dropped+report.Truncated > 0 {
-		if rows, report, err = c.tokenizeRows(ctx, settings, tok, 0, env); err != nil {
-			return err
-		}
+	rows, report, err := c.tokenizeRows(ctx, settings, tok, 0)
+	if err != nil {
+		return err
 	}
 
 	if needsAnswers {
-		facts.Tokens.RepeatedAnswers = repeatedAnswers(rows)
+		var all []shard.Example // The dataset is small.
+		err := rows.each(ctx, "comparing the answers", func(row shardRow) error {
+			all = append(all, row.Example)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		facts.Tokens.RepeatedAnswers = repeatedAnswers(all)
 	}
 	if !needsLengths {
 		return nil
 	}
 
-	measureRows(rows, settings.TaskType, minSequenceLen(tok), &facts.Tokens)
+	measureRows(rows.rowSummary, minSequenceLen(tok), &facts.Tokens)
 	facts.Tokens.Target = report.LongestTarget
-	facts.Tokens.Replayed, err = c.measureReplayed(ctx, settings, tok, env)
+	facts.Tokens.Replayed, err = c.measureReplayed(ctx, settings, tok)
 	return err
 }
 
-// measureRows appends the token count of each row to facts.Lengths. If the task's examples are groups, such as a chosen
-// and a rejected answer, it also appends the lengths of each group's rows to facts.Groups.
-func measureRows(rows []shardRow, task tasks.Task, minLength int, facts *recipe.Tokens) {
-	for _, x := range rows {
-		facts.Lengths = append(facts.Lengths, len(x.Tokens))
-		if task.HasGroups() {
-			var group []int
-			for _, row := range x.Rows(task) {
-				group = append(group, len(row.Tokens))
-			}
-			facts.Groups = append(facts.Groups, group)
-		}
+// fullLengths returns a histogram of the examples' lengths without any limit.
+func (c *Corpus) fullLengths(ctx context.Context, settings tokenSettings, tok *tokenizer.Tokenizer) (recipe.LengthCounts, error) {
+	t, err := newExampleTokenizer(settings.withLimits(noLimits), tok, 0, c.examples)
+	if err != nil {
+		return nil, err
+	}
+
+	tokens := c.tokens.tokensOf(c.examples, t)
+	return cache.Value(c.examples.cache(), cache.KeyOf("lengths", tokens.key()), func() (recipe.LengthCounts, error) {
+		lengths := recipe.LengthCounts{}
+		err := tokens.each(ctx, "measuring the lengths", func(_ int, x tokenizedExample) error {
+			x.addLength(lengths)
+			return nil
+		})
+		return lengths, err
+	})
+}
+
+// measureRows sets facts.Lengths to the token count of each row. If the task's examples are groups, such as a chosen
+// and a rejected answer, it also sets facts.Groups to the lengths of each group's rows.
+func measureRows(rows rowSummary, minLength int, facts *recipe.Tokens) {
+	facts.Groups = rows.Groups
+	facts.Lengths = make([]int, len(rows.Outlines))
+	for i, row := range rows.Outlines {
+		facts.Lengths[i] = int(row.Tokens)
 	}
 
 	// The default sequence_len is derived from these lengths, but must be at least minLength. If all texts are
 	// shorter than that, pretend that the longest has minLength tokens.
 	longestAt := slices.Index(facts.Lengths, slices.Max(facts.Lengths))
 	facts.Lengths[longestAt] = max(facts.Lengths[longestAt], minLength)
+
+	// The defaults depend only on the distribution of the lengths, and are derived from it many times.
+	const maxLengths = 1 << 17
+	if all := facts.Lengths; len(all) > maxLengths {
+		slices.Sort(all)
+		facts.Lengths = make([]int, maxLengths)
+		for i := range facts.Lengths {
+			facts.Lengths[i] = all[(i+1)*len(all)/maxLengths-1]
+		}
+	}
 }
 
 // endTurns repairs a chat template that does not end its answers with a usable special token, without which the model cannot
 // learn to stop. It returns the text of the repaired template, or "" if no repair is made. A warning about the token replaces
-// the report's ModelWarnings. A warning about chat_template_kwargs that the template ignores is appended to them.
+// c.templateWarnings. A warning about chat_template_kwargs that the template ignores is appended to them.
 //
 // untrainedEnd means that the template has an end-of-turn token, but an unusable one: the base model was never trained on
 // that token, and the fine-tuning method cannot train it.
 func (c *Corpus) endTurns(spec job.Tokenization, tok *tokenizer.Tokenizer, untrainedEnd bool) (string, error) {
-	if !slices.ContainsFunc(c.examples, isChat) {
+	if !c.examples.hasChats() {
 		return "", nil
 	}
 	template, err := chat.Open(spec.ChatTemplate, tok)
@@ -166,10 +180,10 @@ func (c *Corpus) endTurns(spec job.Tokenization, tok *tokenizer.Tokenizer, untra
 	}
 
 	if warning != "" {
-		c.report.ModelWarnings = []string{warning}
+		c.templateWarnings = []string{warning}
 	}
-	if err := template.CheckReads(spec.ChatTemplateKwargs); err != nil && !slices.Contains(c.report.ModelWarnings, err.Error()) {
-		c.report.ModelWarnings = append(c.report.ModelWarnings, err.Error())
+	if err := template.CheckReads(spec.ChatTemplateKwargs); err != nil && !slices.Contains(c.templateWarnings, err.Error()) {
+		c.templateWarnings = append(c.templateWarnings, err.Error())
 	}
 	return text, nil
 }

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -8,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/data/schema"
 	"carillon/internal/testtool"
 	"carillon/job"
 	"carillon/job/recipe"
@@ -24,12 +24,12 @@ func planned(t *testing.T, r recipe.Recipe, m Model, encoderDecoder bool) (*Corp
 		return nil, job.Spec{}, err
 	}
 
-	spec, err := c.Resolve(r, facts, encoderDecoder)
+	spec, err := c.Resolve(context.Background(), r, facts, encoderDecoder)
 	if err != nil || m.Tokenizer == nil {
 		return c, spec, err
 	}
 
-	spec, err = c.Measure(t.Context(), r, facts, m.Tokenizer, nil)
+	spec, err = c.Measure(t.Context(), r, facts, m.Tokenizer)
 	return c, spec, err
 }
 
@@ -61,10 +61,10 @@ func TestChosenSplit(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		if got := countValidation(c.examples); got != tt.validation {
+		if got := c.examples.countValidation(); got != tt.validation {
 			t.Errorf("%d examples, %q: %d are held out, want %d", tt.examples, tt.keys, got, tt.validation)
 		}
-		if again, err := Load(t.Context(), spec, nil); err != nil || !reflect.DeepEqual(again.examples, c.examples) {
+		if again, err := Load(t.Context(), spec, nil); err != nil || !reflect.DeepEqual(whole(again.examples), whole(c.examples)) {
 			t.Errorf("%d examples: val_set_size %v gives another split (%v)", tt.examples, spec.ValSetSize, err)
 		}
 	}
@@ -74,11 +74,11 @@ func TestLargeGroupsAreNotHeldOutUnasked(t *testing.T) {
 	for _, groups := range []int{1, 2} {
 		c := &Corpus{}
 		for i := range 100 {
-			c.examples = append(c.examples, schema.Example{SplitKey: fmt.Sprint(i % groups)})
+			c.examples = append(c.examples, entry{SplitKey: fmt.Sprint(i % groups)})
 		}
 
 		var v ValidationSplit
-		if v.canHoldOut(c.examples, 0.2, ReadSettings{Seed: 42}) || countValidation(c.examples) > 0 {
+		if v.canHoldOut(c.examples, 0.2, ReadSettings{Seed: 42}) || c.examples.countValidation() > 0 {
 			t.Errorf("%d groups: a fifth of the examples may be held out", groups)
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/data/schema"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/shard"
 )
 
@@ -45,7 +45,7 @@ func (a cell) compare(b cell) int {
 }
 
 // setSizes counts the training examples by their Set.
-func setSizes(keys job.Data, examples []schema.Example) []int {
+func setSizes(keys job.Data, examples exampleSet) []int {
 	sizes := make([]int, len(keys.Datasets)+1)
 	for _, x := range examples {
 		if !x.Validation {
@@ -94,7 +94,7 @@ func (c *Corpus) taskExamples(keys job.Data) int {
 }
 
 // mix adds the replayed rows, and divides all training rows into pools. It does nothing if the recipe samples uniformly.
-func (t *Tokenized) mix(ctx context.Context, c *Corpus, env Env) error {
+func (t *Tokenized) mix(ctx context.Context, c *Corpus) error {
 	if !t.settings.HasWeights() && t.settings.BalanceBy == "" {
 		return nil
 	}
@@ -105,7 +105,7 @@ func (t *Tokenized) mix(ctx context.Context, c *Corpus, env Env) error {
 			continue
 		}
 
-		rows, r, err := c.replayRows(ctx, t.settings, i+1, t.tok, env)
+		rows, r, err := c.replayRows(ctx, t.settings, i+1, t.tok)
 		if err != nil {
 			return err
 		}
@@ -132,8 +132,8 @@ func newParts(keys job.Data) []Part {
 	return parts
 }
 
-func (t *Tokenized) addReplayed(rows []shardRow, r Report, part *Part) {
-	t.rows = append(t.rows, rows...)
+func (t *Tokenized) addReplayed(rows *rowSet, r Report, part *Part) {
+	t.add(rows)
 	part.Cut = r.Truncated
 	part.Dropped = r.Dropped + r.Unusable
 	part.Overlap = r.Overlap
@@ -174,28 +174,28 @@ func (t *Tokenized) makePools(parts []Part) error {
 }
 
 // cells returns the training rows of each cell.
-func (t *Tokenized) cells() map[cell][]*shardRow {
-	members := map[cell][]*shardRow{}
-	for i := range t.rows {
-		row := &t.rows[i]
+func (t *Tokenized) cells() map[cell][]*rowOutline {
+	members := map[cell][]*rowOutline{}
+	for i := range t.outlines {
+		row := &t.outlines[i]
 		if row.Validation {
 			continue
 		}
 
-		c := cell{set: row.set, stratum: row.stratum}
+		c := cell{set: int(row.Set), stratum: row.Stratum}
 		if t.settings.Balance == "sampling" || t.settings.BalanceBy != "" {
-			c.class = row.Labels[0]
+			c.class = row.Class
 		}
 		members[c] = append(members[c], row)
 	}
 	return members
 }
 
-func (t *Tokenized) addPool(rows []*shardRow, draws int, part *Part) {
+func (t *Tokenized) addPool(rows []*rowOutline, draws int, part *Part) {
 	trained := 0
 	for _, row := range rows {
-		row.Pool = len(t.pools)
-		trained += countTrained(row.Rows(t.settings.TaskType)...)
+		row.Pool = int32(len(t.pools))
+		trained += int(row.Trained)
 	}
 
 	t.pools = append(t.pools, shard.Pool{Examples: len(rows), Draws: draws})
@@ -210,6 +210,12 @@ func (r Report) EpochRows() (n int) {
 		n += p.Draws
 	}
 	return cmp.Or(n, r.Train)
+}
+
+// Epoch returns the size of an epoch. Replayed and weighted rows are assumed to have the mean length of the training rows.
+func (t *Tokenized) Epoch() recipe.Rows {
+	r := t.Report
+	return recipe.Rows{Count: r.EpochRows(), Tokens: int(float64(r.Tokens) * float64(r.EpochRows()) / float64(r.Train))}
 }
 
 // mixLines returns the report's line for each of the Parts. A language model's loss is a mean over tokens, so a part with

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"context"
 	"fmt"
 	"reflect"
 	"slices"
@@ -40,7 +41,7 @@ func mixed(t *testing.T, recipe recipe.Recipe, changes ...string) (*tokenizedJob
 		return nil, err
 	}
 
-	tokenized, err := c.Tokenize(t.Context(), spec, m, nil)
+	tokenized, err := c.Tokenize(t.Context(), spec, m)
 	return &tokenizedJob{Tokenized: tokenized, spec: spec}, err
 }
 
@@ -57,8 +58,14 @@ func recipeFor(t *testing.T, name, text string) recipe.Recipe {
 	return recipe.New("base", job.Dataset{Path: file(t, name, text)})
 }
 
-func validationRows(t *tokenizedJob) []shardRow {
-	return slices.DeleteFunc(slices.Clone(t.rows), func(r shardRow) bool { return !r.Validation })
+func validationRows(t *tokenizedJob) (rows []shard.Example) {
+	_ = t.EachRow(context.Background(), "", func(_ int, row Row) error {
+		if row.Validation {
+			rows = append(rows, row.Example)
+		}
+		return nil
+	})
+	return rows
 }
 
 func TestReplayLeavesTheTaskAsItIs(t *testing.T) {

@@ -26,7 +26,7 @@ func loaded(t *testing.T, name, text string, spec job.Spec) (string, *Corpus) {
 
 func targetsOf(c *Corpus) string {
 	var all []string
-	for _, x := range c.examples {
+	for _, x := range whole(c.examples) {
 		if x.Label == "" {
 			all = append(all, fmt.Sprint(x.Value))
 		} else {
@@ -62,7 +62,8 @@ func TestWhatIsDecidedAboutCellsIsTold(t *testing.T) {
 		},
 	} {
 		got, c := loaded(t, tt.name, tt.text, job.Spec{Objective: job.Objective{Labels: tt.labels}})
-		if got != tt.want || !slices.Equal(c.Notes(), tt.notes) || !strings.Contains(c.report.String(), strings.Join(tt.notes, "\n")) {
+		report := Report{ReadReport: c.report}
+		if got != tt.want || !slices.Equal(c.Notes(), tt.notes) || !strings.Contains(report.String(), strings.Join(tt.notes, "\n")) {
 			t.Errorf("%q: %s with notes %q; want %s with %q", tt.text, got, c.Notes(), tt.want, tt.notes)
 		}
 	}
@@ -76,10 +77,11 @@ func TestEveryRecordOfATableIsAnExampleOrCounted(t *testing.T) {
 			Data: job.Data{OnBadRow: "skip"},
 		})
 
-		incomplete, all := c.report.incomplete()
-		warned := strings.Contains(strings.Join(c.report.Warnings(), "\n"), "a value is missing")
-		if c.Len()+c.report.Removed() != len(lines)+2 || all != len(lines)+2 || warned != (20*incomplete > all) {
-			t.Fatalf("%d examples and %d removed of %d; warned: %v", c.Len(), c.report.Removed(), len(lines)+2, warned)
+		incomplete, all := (Report{ReadReport: c.report}).incomplete()
+		warned := strings.Contains(strings.Join((Report{ReadReport: c.report}).Warnings(), "\n"), "a value is missing")
+		removed := Report{ReadReport: c.report}.Removed()
+		if c.Len()+removed != len(lines)+2 || all != len(lines)+2 || warned != (20*incomplete > all) {
+			t.Fatalf("%d examples and %d removed of %d; warned: %v", c.Len(), removed, len(lines)+2, warned)
 		}
 	})
 }

@@ -354,13 +354,13 @@ func previewed(t *testing.T, spec job.Spec, tokenizer string) string {
 
 	spec.Lanes = 1
 	spec.MicroBatchSize = 1
-	tokenized, err := c.Tokenize(t.Context(), spec, Model{Tokenizer: tok, VocabSize: tok.VocabSize()}, nil)
+	tokenized, err := c.Tokenize(t.Context(), spec, Model{Tokenizer: tok, VocabSize: tok.VocabSize()})
 	if err != nil {
 		return "error: " + err.Error()
 	}
 
 	var texts []string
-	for _, r := range tokenized.Preview(10) {
+	for _, r := range must(tokenized.Preview(t.Context(), 10)) {
 		var b strings.Builder
 		for _, s := range r.Segments {
 			for _, span := range s {
@@ -385,7 +385,7 @@ func TestEachClassGivesItsShare(t *testing.T) {
 			}
 		}
 
-		err := splitAtRandom(examples, 0.1, seed)
+		err := splitExamples(examples, 0.1, seed)
 		held := map[string]int{}
 		for _, x := range examples {
 			if x.Validation {

@@ -3,10 +3,8 @@ package data
 import (
 	"cmp"
 	"maps"
-	"math"
 	"slices"
 
-	"carillon/internal/spill"
 	"carillon/shard"
 )
 
@@ -15,34 +13,26 @@ import (
 const packWindow = 1024
 
 // packer implements sample_packing: it joins whole examples into rows, called packs, of at most maxLen tokens. A pack never
-// mixes training and validation examples. Each weighted dataset gets its own training packs.
+// mixes training and validation examples. Each weighted dataset gets its own training packs, and each dataset its own
+// validation packs.
 type packer struct {
 	maxLen int
-	tokens *spill.Keeper
+	emit   func(shardRow)
 
-	// Both maps have one key for each kind of example that is packed separately: 0 for the unweighted datasets, i+1
-	// for a weighted datasets[i], and validationSet for all validation examples.
-	pending map[int][]shardRow // examples that are not packed yet
-	packs   map[int][]shardRow
+	// pending holds the examples that are not packed yet. It has one key for each kind of example that is packed separately:
+	// 0 for the unweighted datasets, i+1 for a weighted datasets[i], and -1-i for the validation examples of dataset i.
+	pending map[int][]shardRow
 }
 
-// validationSet is the packer's map key for validation examples. It sorts last, so their packs follow the training packs.
-const validationSet = math.MaxInt
-
-func newPacker(maxLen int, tokens *spill.Keeper) *packer {
-	return &packer{
-		maxLen:  maxLen,
-		tokens:  tokens,
-		pending: map[int][]shardRow{},
-		packs:   map[int][]shardRow{},
-	}
+func newPacker(maxLen int, emit func(shardRow)) *packer {
+	return &packer{maxLen: maxLen, emit: emit, pending: map[int][]shardRow{}}
 }
 
 // add buffers an example, and packs the buffer when it is full.
 func (p *packer) add(row shardRow) {
 	key := row.set
 	if row.Validation {
-		key = validationSet
+		key = -1 - row.Dataset
 	}
 
 	p.pending[key] = append(p.pending[key], row)
@@ -54,20 +44,16 @@ func (p *packer) add(row shardRow) {
 // flush packs the examples in p.pending[key].
 func (p *packer) flush(key int) {
 	for _, members := range bestFit(p.pending[key], p.maxLen) {
-		row := joinRows(p.pending[key], members)
-		row.Example = spillRow(p.tokens, row.Example)
-		p.packs[key] = append(p.packs[key], row)
+		p.emit(joinRows(p.pending[key], members))
 	}
 	p.pending[key] = nil
 }
 
-// finish returns all packs.
-func (p *packer) finish() (all []shardRow) {
+// finish packs the remaining examples.
+func (p *packer) finish() {
 	for _, key := range slices.Sorted(maps.Keys(p.pending)) {
 		p.flush(key)
-		all = append(all, p.packs[key]...)
 	}
-	return all
 }
 
 // bestFit packs rows by best-fit decreasing: each row, longest first, goes to the fullest pack that has room. It returns
@@ -115,7 +101,7 @@ func joinRows(rows []shardRow, members []int) shardRow {
 	}
 
 	first := rows[members[0]]
-	out := shardRow{Example: shard.Example{Validation: first.Validation}, set: first.set}
+	out := shardRow{Example: shard.Example{Validation: first.Validation, Dataset: first.Dataset}, set: first.set}
 	for _, i := range members {
 		at := len(out.Tokens)
 		if at > 0 {

@@ -3,10 +3,8 @@ package data
 import (
 	"math/rand/v2"
 	"reflect"
-	"strconv"
 	"testing"
 
-	"carillon/internal/spill"
 	"carillon/shard"
 )
 
@@ -19,7 +17,7 @@ func randomRows(n, maxLen int) []shardRow {
 		for k := range x.Tokens {
 			x.Tokens[k] = int32(i)
 		}
-		rows[i] = shardRow{Example: x, from: []string{strconv.Itoa(i)}}
+		rows[i] = shardRow{Example: x, from: []int{i}}
 	}
 	return rows
 }
@@ -33,7 +31,7 @@ func TestPacksContainWholeExamples(t *testing.T) {
 	used := 0
 	for _, p := range packs {
 		if len(p.Tokens) > maxLen || len(p.from) != len(p.Starts)+1 {
-			t.Fatalf("pack of %d tokens, %d starts, from %q", len(p.Tokens), len(p.Starts), p.from)
+			t.Fatalf("pack of %d tokens, %d starts, from %v", len(p.Tokens), len(p.Starts), p.from)
 		}
 
 		used += len(p.Tokens)
@@ -41,7 +39,7 @@ func TestPacksContainWholeExamples(t *testing.T) {
 			row := p.Tokens[start]
 			seen[row]++
 			if want := rows[row]; p.from[i] != want.from[0] || p.Validation != want.Validation {
-				t.Errorf("row %d is from %s, held out %v", row, p.from[i], p.Validation)
+				t.Errorf("row %d is from %d, held out %v", row, p.from[i], p.Validation)
 			}
 			if len(p.Starts) > 0 && p.Labels[start] != shard.Ignore {
 				t.Errorf("the first token of row %d has a label", row)
@@ -92,10 +90,11 @@ func TestPacksAreFullAndInOrder(t *testing.T) {
 	}
 }
 
-func pack(rows []shardRow, maxLen int) []shardRow {
-	p := newPacker(maxLen, &spill.Keeper{})
+func pack(rows []shardRow, maxLen int) (packs []shardRow) {
+	p := newPacker(maxLen, func(row shardRow) { packs = append(packs, row) })
 	for _, row := range rows {
 		p.add(row)
 	}
-	return p.finish()
+	p.finish()
+	return packs
 }

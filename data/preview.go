@@ -1,9 +1,12 @@
 package data
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"strings"
 
+	"carillon/data/cache"
 	"carillon/internal/tokenizer"
 	"carillon/shard"
 )
@@ -35,39 +38,62 @@ type Span struct {
 // Preview returns up to n rows as the model will see them. It picks the first row of each weighted dataset, and fills up
 // with the earliest training rows. If there is a validation set and n > 1, the last row is a validation row. For masked_lm,
 // a row shows the masks that it gets when it is first trained on.
-func (t *Tokenized) Preview(n int) (out []PreviewRow) {
+func (t *Tokenized) Preview(ctx context.Context, n int) ([]PreviewRow, error) {
 	trainRows := n
 	if n > 1 && t.Report.Validation > 0 {
 		trainRows--
 	}
 
 	shown := t.firstRows(trainRows)
-	for i := 0; i < len(t.rows) && len(shown) < n; i++ {
-		if t.rows[i].Validation {
+	for i := 0; i < len(t.outlines) && len(shown) < n; i++ {
+		if t.outlines[i].Validation {
 			shown = append(shown, i)
 		}
 	}
 
-	for _, i := range shown {
-		out = append(out, t.previewRow(i))
+	rows, err := cache.Value(t.cache(), t.key("preview", shown), func() ([]PreviewRow, error) { return t.findRows(ctx, shown) })
+	for k := range rows {
+		t.decode(shown[k], &rows[k])
 	}
-	return out
+	return rows, err
+}
+
+// findRows returns the rows with the given indexes, not yet decoded.
+func (t *Tokenized) findRows(ctx context.Context, indexes []int) ([]PreviewRow, error) {
+	rows := make([]PreviewRow, len(indexes))
+	missing := len(indexes)
+	errDone := errors.New("all rows are found")
+
+	err := t.EachRow(ctx, "looking for the rows to show", func(i int, row Row) error {
+		if k := slices.Index(indexes, i); k >= 0 {
+			rows[k] = PreviewRow{Example: row.Example, From: row.From()}
+			missing--
+		}
+		if missing == 0 {
+			return errDone
+		}
+		return nil
+	})
+	if missing > 0 {
+		return nil, err
+	}
+	return rows, nil
 }
 
 // firstRows returns the ascending indexes of at most n training rows. It prefers the first row of each weighted dataset
 // and of the unweighted data, and fills up with the earliest other rows.
 func (t *Tokenized) firstRows(n int) []int {
 	var firsts, others []int
-	seen := map[int]bool{}
-	for i, row := range t.rows {
+	seen := map[int32]bool{}
+	for i, row := range t.outlines {
 		if row.Validation {
 			continue
 		}
 
 		switch {
-		case !seen[row.set]:
+		case !seen[row.Set]:
 			firsts = append(firsts, i)
-			seen[row.set] = true
+			seen[row.Set] = true
 		case len(others) < n:
 			others = append(others, i)
 		}
@@ -80,9 +106,8 @@ func (t *Tokenized) firstRows(n int) []int {
 // TrainedTokens returns the number of tokens with loss.
 func (r PreviewRow) TrainedTokens() int { return countTrained(r.Example) }
 
-// previewRow decodes row i.
-func (t *Tokenized) previewRow(i int) PreviewRow {
-	p := PreviewRow{Example: t.rows[i].Example, From: t.rows[i].from}
+// decode fills in the texts of row i.
+func (t *Tokenized) decode(i int, p *PreviewRow) {
 	if p.Group != nil {
 		for _, row := range p.Rows(t.settings.TaskType) {
 			trained := func(at int) bool { return row.Labels[at] != shard.Ignore }
@@ -92,8 +117,7 @@ func (t *Tokenized) previewRow(i int) PreviewRow {
 		p.Segments = segmentsOf(t.tok, p.Example, func(int) bool { return false })
 	}
 
-	encoders[t.settings.TaskType].preview(t, i, &p)
-	return p
+	encoders[t.settings.TaskType].preview(t, i, p)
 }
 
 // segmentsOf decodes each segment of a row. trained reports whether the token at a position of the row has a loss.

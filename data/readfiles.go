@@ -7,249 +7,303 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
-	"time"
 
-	"carillon/data/guess"
+	"carillon/data/cache"
 	"carillon/data/records"
-	"carillon/data/schema"
-	"carillon/internal/spill"
 	"carillon/job"
+	"carillon/shard"
 )
 
-// maxBadRowErrors is the number of bad records whose errors a report shows. Further bad records are only counted.
-const maxBadRowErrors = 3
+// minCached is the size in bytes of the smallest dataset that is cached. A smaller one is prepared in about a second. Only tests
+// change it.
+var minCached int64 = 4 << 20
 
-// readFiles reads the files of a dataset. The roles of the columns are inferred from all records, even from records that
-// the dataset's split or limit setting excludes.
-func readFiles(ctx context.Context, d job.Dataset, settings ReadSettings, o guess.Options, env Env) ([]schema.Example, Source, error) {
-	c := &collector{skipBadRows: settings.OnBadRow == "skip"}
-	all, err := c.read(ctx, d, env)
-	if err != nil {
-		return nil, c.source, err
-	}
+// The roles of the columns are inferred from a random sample of the records, within these limits. A dataset that is within both is
+// used whole.
+const (
+	sampleRecords = 10_000
+	minSample     = 100 // records, however large they are
+)
 
-	env.Progress("looking at the columns of "+d.Path, 0, 0)
-	if err := c.findSchema(d, all, settings.Labels, o); err != nil {
-		return nil, c.source, err
-	}
+var sampleBytes = 8 << 20 // Only tests change it.
 
-	selected := d.Select(len(all))
-	c.source.NotSelected = len(all) - len(selected)
-	c.examples = slices.Grow(c.examples, len(selected))
-	if err := c.addSelected(all, selected); err != nil {
-		return nil, c.source, err
-	}
-	if err := c.texts.Err(); err != nil {
-		return nil, c.source, err
-	}
-	if err := c.checkBadRows(len(selected)); err != nil {
-		return nil, c.source, err
-	}
+// datasetFiles are the files of one dataset, and the records that have been read from them.
+type datasetFiles struct {
+	job.Dataset
+	files   *records.Files
+	env     Env
+	cache   *cache.Cache // nil if the dataset is not cached
+	version cache.Key    // identifies the files' names and contents, if it is
 
-	c.warnOfLostClasses(all, selected)
-	err = c.finish()
-	return c.examples, c.source, err
+	total    int   // records in the files
+	selected []int // the records that the dataset's split and limit settings select; nil without these settings
+	kept     []int // the selected records and a sample of the others, which are the stored ones; nil if all are stored
+
+	list   *cache.List
+	stored *records.Stored
 }
 
-// collector turns the records of one dataset into examples.
-type collector struct {
-	skipBadRows  bool // count bad records and continue
-	stoppedEarly bool // whether reading stopped before the last record
-	firstBad     error
-	schema       schema.Schema
-	splitBy      *guess.Column // the split_by column, or nil if the recipe has none
-	examples     []schema.Example
-	texts        spill.Keeper
-	source       Source
-	tally
-}
-
-// recordOrError is a record together with the error from reading it, if any.
-type recordOrError struct {
-	records.Record
-	err error
-}
-
-// read returns all records of a dataset, including malformed ones, which may later be skipped, or excluded by the split
-// or limit setting. If neither is possible, the first malformed record is an error. In that case read continues for only
-// a limited number of records, so that the error can say how common such records are.
-func (c *collector) read(ctx context.Context, d job.Dataset, env Env) (all []recordOrError, _ error) {
-	const (
-		lookAhead        = 1000 // records to read after the first bad one
-		progressInterval = 4096 // records between two progress updates
-	)
-
-	badRowIsFatal := d.Limit == 0 && d.Split == "" && !c.skipBadRows
-	maxRecords := math.MaxInt
-
-	for r, err := range records.Read(ctx, env.Hub(), d) {
-		if len(all) == maxRecords {
-			c.stoppedEarly = true
-			break
-		}
-
+// readFiles parses the files of a dataset, unless the cache has their records. The caller must close the result's files. If
+// skipBadRows is not set, a malformed record may already be an error.
+func readFiles(ctx context.Context, d job.Dataset, skipBadRows bool, env Env) (_ *datasetFiles, err error) {
+	f := &datasetFiles{Dataset: d, env: env}
+	if f.files, err = records.Find(ctx, env.Hub(), d, env.Progress); err != nil {
+		return nil, err
+	}
+	defer func() {
 		if err != nil {
-			rowErr, isBadRow := errors.AsType[*records.Error](err)
-			if !isBadRow {
-				return nil, cmp.Or(c.firstBad, err)
-			}
-			if badRowIsFatal {
-				maxRecords = min(maxRecords, len(all)+lookAhead)
-				c.addBadRow(r, rowErr.From, err)
-			}
+			_ = f.files.Close()
 		}
+	}()
 
-		c.seeFile(r)
-		spillValue(&c.texts, r.Fields)
-		if c.texts.Err() != nil {
-			return nil, c.texts.Err()
-		}
+	if err := f.openCache(ctx); err != nil {
+		return nil, err
+	}
 
-		all = append(all, recordOrError{Record: r, err: err})
-		if len(all)%progressInterval == 0 {
-			env.Progress("reading "+d.Path, len(all), 0)
+	hasSelection := d.SelectsRecords()
+	if hasSelection {
+		if err := f.selectRecords(ctx); err != nil {
+			return nil, err
 		}
 	}
-	return all, c.checkBadRows(len(all))
+
+	f.list, err = f.cache.List(f.key("records", d), func(w *cache.Writer) error {
+		return f.store(ctx, records.NewWriter(w), !hasSelection && !skipBadRows)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if f.stored, err = records.OpenStored(f.list); err != nil {
+		return nil, err
+	}
+
+	if !hasSelection {
+		f.total = f.stored.Len()
+	}
+	return f, nil
 }
 
-// findSchema infers the roles of the columns. labels holds the recipe's class names.
-func (c *collector) findSchema(d job.Dataset, all []recordOrError, labels []string, o guess.Options) error {
-	good := make([]records.Record, 0, len(all))
-	for _, r := range all {
-		if r.err == nil {
-			good = append(good, r.Record)
-		}
-	}
-
-	if len(good) == 0 {
+// openCache sets f.cache and f.version, if the dataset is to be cached.
+func (f *datasetFiles) openCache(ctx context.Context) error {
+	if !f.env.CachesDatasets() {
 		return nil
 	}
 
-	reading, err := guess.Read(d, good, o)
+	version, size, err := f.files.Version(ctx)
 	if err != nil {
 		return err
 	}
-
-	c.schema = reading.Schema
-	c.source.Reading = reading
-	c.source.Dataset = reading.Schema.Dataset(d)
-	c.source.Classes = good[0].Classes(c.schema.Label())
-	if columns := schema.OutputColumns(c.schema.Label(), good); c.source.Type == schema.TypeMultiLabel && len(columns) > 1 {
-		c.source.Classes = columns
-	}
-	c.schema.Classes = slices.Concat(labels, c.source.Classes)
-
-	c.splitBy = reading.Column(o.SplitBy)
-	if o.SplitBy != "" && c.splitBy == nil {
-		return fmt.Errorf("split_by: %s; it is an object: expected a column of texts, numbers or dates", o.SplitBy)
-	}
-	return nil
-}
-
-// addSelected turns the records at the selected indexes into examples, and counts the bad ones.
-func (c *collector) addSelected(all []recordOrError, selected []int) error {
-	for k, i := range selected {
-		r := all[i]
-		nextIsSelected := k+1 < len(selected) && selected[k+1] == i+1
-		r.Continued = r.Continued && nextIsSelected
-
-		if r.err == nil {
-			r.err = c.addExample(r.Record)
-		}
-		if r.err != nil {
-			rowErr, isBadRow := errors.AsType[*records.Error](r.err)
-			if !isBadRow {
-				return r.err
-			}
-			c.addBadRow(r.Record, rowErr.From, r.err)
-		}
-	}
-	return nil
-}
-
-// addExample turns a record into an example.
-func (c *collector) addExample(r records.Record) error {
-	x, err := c.schema.Example(r)
-	if errors.Is(err, schema.ErrMissing) {
-		c.addIncomplete(r, err)
+	if size < minCached {
 		return nil
 	}
-	if err != nil {
-		return err
+
+	f.version = version
+	f.cache, err = cache.OfUser()
+	return err
+}
+
+// key names something that is computed from the files, which are read with the settings d.
+func (f *datasetFiles) key(what string, d job.Dataset, args ...any) cache.Key {
+	d.Path = ""
+	d.Weight = 0
+	d.Replay = false
+	return cache.KeyOf(what, f.version, d, args)
+}
+
+// checkUnchanged returns an error if a file has changed since f.version was computed. What was read from it must then not be cached.
+func (f *datasetFiles) checkUnchanged(ctx context.Context) error {
+	if f.cache == nil {
+		return nil
 	}
 
-	if c.splitBy != nil {
-		if x.SplitKey, err = splitKeyOf(r, c.splitBy); err != nil {
+	version, _, err := f.files.Version(ctx)
+	if err == nil && version != f.version {
+		return errors.New("a file has changed while it was read: run the command again when it is complete")
+	}
+	return err
+}
+
+// each calls use with each record of the files and its index, and with its error if it is malformed. A record that is not wanted may
+// be empty.
+func (f *datasetFiles) each(
+	ctx context.Context, what string, isWanted func(i int) bool, use func(i int, r records.Record, bad *records.Error) error,
+) error {
+	i := 0
+	for r, err := range f.files.Records(ctx, func() bool { return isWanted(i) }) {
+		bad, isBad := errors.AsType[*records.Error](err)
+		if err != nil && !isBad {
 			return err
 		}
-	}
+		if err := use(i, r, bad); err != nil {
+			return err
+		}
 
-	if len(x.References) > 1 {
-		c.withReferences++
+		i++
+		if i%progressInterval == 0 {
+			f.env.Progress(what+" "+f.Path, i, f.total)
+		}
 	}
-	c.seeNumber(x, c.schema.Label())
-	c.seeLabels(x, c.schema.Label())
-	c.examples = append(c.examples, spillExample(&c.texts, x))
 	return nil
 }
 
-// addBadRow notes a malformed record and its error. location is the record's file and line.
-func (c *collector) addBadRow(r records.Record, location string, err error) {
-	c.firstBad = cmp.Or(c.firstBad, err)
-	r.From = location
-	c.source.BadRows++
-	c.source.Skipped = append(c.source.Skipped, r)
-	if len(c.source.BadRowErrors) < maxBadRowErrors {
-		c.source.BadRowErrors = append(c.source.BadRowErrors, err.Error())
+func always(int) bool { return true }
+func never(int) bool  { return false }
+
+// selectRecords applies the dataset's split and limit settings. They depend on the number of records, so it first counts them.
+func (f *datasetFiles) selectRecords(ctx context.Context) (err error) {
+	f.total, err = cache.Value(f.cache, f.key("count", f.Dataset), func() (n int, _ error) {
+		err := f.each(ctx, "counting the records of", never, func(int, records.Record, *records.Error) error {
+			n++
+			return nil
+		})
+		if err != nil {
+			return 0, err
+		}
+		return n, f.checkUnchanged(ctx)
+	})
+	if err != nil {
+		return err
 	}
+
+	f.selected = append([]int{}, f.Select(f.total)...)
+	f.kept = append([]int{}, f.selected...)
+	for k := range min(f.total, sampleRecords) {
+		f.kept = append(f.kept, shard.EvalOrder(k, f.total))
+	}
+
+	slices.Sort(f.kept)
+	f.kept = slices.Compact(f.kept)
+	return nil
 }
 
-// checkBadRows returns the error of the first bad record, or nil with on_bad_row: skip. n is the number of records examined.
-// The error suggests skipping only if few records are bad (up to 5 %, or up to three in a small file). Many bad records
-// mean that the file is damaged, or is being misread.
-func (c *collector) checkBadRows(n int) error {
-	bad := c.source.BadRows
-	areFew := 20*bad <= n || (bad <= 3 && 2*bad <= n)
+func contains(sorted []int, i int) bool {
+	_, found := slices.BinarySearch(sorted, i)
+	return found
+}
 
-	share := fmt.Sprintf("%d of %d", bad, n)
-	if c.stoppedEarly {
-		share = fmt.Sprintf("%d of the first %d", bad, n)
+// store writes the kept records, including malformed ones, which may later be skipped, or excluded by the split or limit setting.
+// If neither is possible, badRowIsFatal is set, and the first malformed record is an error. store then continues for only a
+// limited number of records, so that the error can say how common such records are.
+func (f *datasetFiles) store(ctx context.Context, w *records.Writer, badRowIsFatal bool) error {
+	const lookAhead = 1000 // records to read after the first bad one
+
+	var bad badRows
+	count := 0
+	maxRecords := math.MaxInt
+	errStop := errors.New("enough records")
+	isKept := func(i int) bool { return f.kept == nil || contains(f.kept, i) }
+
+	err := f.each(ctx, "reading", isKept, func(i int, r records.Record, rowErr *records.Error) error {
+		if i == maxRecords {
+			bad.stoppedEarly = true
+			return errStop
+		}
+		if rowErr != nil && badRowIsFatal {
+			maxRecords = min(maxRecords, i+lookAhead)
+			bad.add(rowErr)
+		}
+
+		count++
+		if !isKept(i) {
+			return nil
+		}
+		return w.Add(r, rowErr)
+	})
+
+	switch {
+	case err != nil && !bad.stoppedEarly:
+		return cmp.Or(bad.first, err)
+	case bad.first != nil:
+		return bad.explain(count)
+	case f.kept != nil && count != f.total:
+		return fmt.Errorf("the files had %s, and now have %d: run the command again when they are complete",
+			plural(f.total, "record"), count)
+	}
+
+	if err := f.checkUnchanged(ctx); err != nil {
+		return err
+	}
+	return w.Finish()
+}
+
+// isSelected reports whether the stored record k is among those that the split and limit settings select, and whether the record
+// after it in the file is, too.
+func (f *datasetFiles) isSelected(k int) (selected, nextToo bool) {
+	if f.kept == nil {
+		return true, k+1 < f.total
+	}
+	return contains(f.selected, f.kept[k]), contains(f.selected, f.kept[k]+1)
+}
+
+// countSelected returns the number of records that the split and limit settings select.
+func (f *datasetFiles) countSelected() int {
+	if f.kept == nil {
+		return f.total
+	}
+	return len(f.selected)
+}
+
+// sample returns the well-formed records from which the roles of the columns are inferred, in the order of the files. It includes
+// records that the split and limit settings exclude, the first stored record with each field, and those in more. whole is set
+// if the sample has all records.
+func (f *datasetFiles) sample(more []int) (sample []records.Record, whole bool, _ error) {
+	n := f.stored.Len()
+	chosen := slices.Concat(f.stored.FirstWithEachField(), more)
+
+	size := 0
+	for k := range min(n, sampleRecords) {
+		i := shard.EvalOrder(k, n)
+		size += f.stored.Size(i)
+		if size > sampleBytes && k >= minSample {
+			break
+		}
+		chosen = append(chosen, i)
+	}
+
+	slices.Sort(chosen)
+	chosen = slices.Compact(chosen)
+
+	for _, i := range chosen {
+		r, err := f.stored.Record(i)
+		if _, isBad := errors.AsType[*records.Error](err); isBad {
+			continue
+		}
+		if err != nil {
+			return nil, false, err
+		}
+		sample = append(sample, r)
+	}
+	return sample, len(chosen) == f.total, nil
+}
+
+// badRows counts the malformed records of a dataset.
+type badRows struct {
+	count        int
+	first        error
+	stoppedEarly bool // whether reading stopped before the last record
+}
+
+func (b *badRows) add(err error) {
+	b.count++
+	b.first = cmp.Or(b.first, err)
+}
+
+// explain returns the error of the first bad record. n is the number of records examined. The error suggests skipping only if few
+// records are bad (up to 5 %, or up to three in a small file). Many bad records mean that the file is damaged, or is being misread.
+func (b *badRows) explain(n int) error {
+	areFew := 20*b.count <= n || (b.count <= 3 && 2*b.count <= n)
+
+	share := fmt.Sprintf("%d of %d", b.count, n)
+	if b.stoppedEarly {
+		share = fmt.Sprintf("%d of the first %d", b.count, n)
 	}
 
 	switch {
-	case c.firstBad == nil || c.skipBadRows:
-		return nil
 	case areFew:
-		err := fmt.Errorf("%w (on_bad_row: skip leaves such records out: %s)", c.firstBad, share)
+		err := fmt.Errorf("%w (on_bad_row: skip leaves such records out: %s)", b.first, share)
 		return &job.Fixable{Err: err, Changes: []string{"on_bad_row=skip"}}
 	case n == 1:
-		return c.firstBad
+		return b.first
 	}
-	return fmt.Errorf("%w (%s records are bad)", c.firstBad, share)
-}
-
-// splitKeyOf returns a record's split key, which is its value in the split_by column in lower case. Dates are formatted so
-// that they sort chronologically.
-func splitKeyOf(r records.Record, by *guess.Column) (string, error) {
-	value, ok := records.LookUp(r.Fields, by.Name)
-	key := records.Text(value)
-	date, isDate := by.Time(key)
-
-	switch {
-	case !ok:
-		return "", records.Errorf(r.From, "no field %q, which split_by names", by.Name)
-	case value == "":
-		return "", records.Errorf(r.From, "field %q, which split_by names, is empty: expected a string or a number", by.Name)
-	case key == "":
-		return "", records.Errorf(r.From, "field %q, which split_by names, is %s: expected a string or a number",
-			by.Name, records.Describe(value))
-	case by.Kind != guess.Date:
-		return normalize(key), nil
-	case !isDate:
-		return "", records.Errorf(r.From, "field %q, which split_by names, is %q: expected a date, as in the other records", by.Name, key)
-	default:
-		return strings.TrimSuffix(date.UTC().Format(time.DateTime), " 00:00:00"), nil
-	}
+	return fmt.Errorf("%w (%s records are bad)", b.first, share)
 }

@@ -31,7 +31,7 @@ func TestOnBadRow(t *testing.T) {
 		},
 	}
 
-	examples, report, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
+	examples, report, err := readWhole(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +51,7 @@ func TestOnBadRow(t *testing.T) {
 
 	for _, strategy := range []string{"", "error"} {
 		spec.OnBadRow = strategy
-		_, _, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
+		_, _, err := readWhole(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
 		if err == nil || !strings.Contains(err.Error(), "x.jsonl:2: broken JSON") {
 			t.Errorf("on_bad_row %q: err = %v; want that of line 2", strategy, err)
 		}
@@ -77,7 +77,7 @@ func TestOnBadRowSkipsOnlyBadRows(t *testing.T) {
 			spec.Datasets[0].Columns = []string{"text"}
 		}
 
-		_, _, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
+		_, _, err := readWhole(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
 		if err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s %q: err = %v; want %q", tt.name, tt.text, err, tt.want)
 		}
@@ -88,7 +88,7 @@ func TestTestDatasetsAreHeldOut(t *testing.T) {
 	train := file(t, "train.csv", "text\na\nb\n")
 	test := file(t, "test.csv", "text\nc\n")
 	spec := job.Spec{Data: job.Data{Datasets: []job.Dataset{{Path: train}}, TestDatasets: []job.Dataset{{Path: test}}}}
-	examples, report, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
+	examples, report, err := readWhole(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +104,7 @@ func TestTestDatasetsAreHeldOut(t *testing.T) {
 
 	spec.TestDatasets = []job.Dataset{{Path: "none.csv"}}
 	const want = "test_datasets[0] none.csv: no such file or directory"
-	if _, _, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil); err == nil || !strings.Contains(err.Error(), want) {
+	if _, _, err := readWhole(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("err = %v; want %q", err, want)
 	}
 }
@@ -123,7 +123,7 @@ func TestSplitBy(t *testing.T) {
 		spec := job.Spec{
 			Data: job.Data{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", tt.text)}}, SplitBy: "who", OnBadRow: tt.skip},
 		}
-		examples, _, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
+		examples, _, err := readWhole(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
 
 		var groups []string
 		for _, x := range examples {
@@ -139,6 +139,7 @@ func TestSplitBy(t *testing.T) {
 type progress func(what string, done, total int)
 
 func (progress) Hub() hub.Client                         { return quiet{}.Hub() }
+func (progress) CachesDatasets() bool                    { return true }
 func (p progress) Progress(what string, done, total int) { p(what, done, total) }
 
 func TestReadProgress(t *testing.T) {
@@ -155,8 +156,12 @@ func TestReadProgress(t *testing.T) {
 		reported = append(reported, fmt.Sprint(strings.ReplaceAll(what, path, "FILE"), " ", done, "/", total))
 	}))
 
-	want := []string{"reading FILE 4096/0", "reading FILE 8192/0", "looking at the columns of FILE 0/0", "looking for duplicates 0/0",
-		"splitting off the validation set 0/0", "looking for overlap with the validation examples 0/0"}
+	want := []string{
+		"reading FILE 4096/0", "reading FILE 8192/0", "looking at the columns of FILE 0/0",
+		"checking the records of FILE 4096/10000", "checking the records of FILE 8192/10000",
+		"looking for duplicates 0/10000", "looking for duplicates 4096/10000", "looking for duplicates 8192/10000",
+		"splitting off the validation set 0/0",
+	}
 	if err != nil || !slices.Equal(reported, want) {
 		t.Errorf("progress %q, err = %v; want %q", reported, err, want)
 	}
@@ -173,7 +178,7 @@ func TestLimitOfASortedFile(t *testing.T) {
 		"": {Path: path, Limit: 40},
 		`split or limit keeps only 2 of the 4 classes in "label"`: {Path: path, Limit: 40, Split: "train[:200]"},
 	} {
-		examples, report, err := readAll(t.Context(), ReadSettings{Data: job.Data{Datasets: []job.Dataset{d}}}, tasks.Encoder, nil)
+		examples, report, err := readWhole(t.Context(), ReadSettings{Data: job.Data{Datasets: []job.Dataset{d}}}, tasks.Encoder, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -192,7 +197,7 @@ func TestAdviceNamesItsDataset(t *testing.T) {
 		},
 	}
 
-	_, _, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
+	_, _, err := readWhole(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
 	want := []string{"test_datasets.0.field=train", "test_datasets.0.field=test"}
 	if fixable, ok := errors.AsType[*job.Fixable](err); !ok || !slices.Equal(fixable.Changes, want) {
 		t.Errorf("err = %#v; want the changes %q", fixable, want)
@@ -208,7 +213,7 @@ func TestBadRowsAreCountedAmongThoseRead(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		_, err := new(collector).read(t.Context(), job.Dataset{Path: path}, quiet{})
+		_, err := readFiles(t.Context(), job.Dataset{Path: path}, false, quiet{})
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v; want %q", err, want)
 		}

@@ -22,7 +22,7 @@ import (
 // as plain text in a job that trains on conversations.
 func readReplayed(
 	ctx context.Context, d recipeDataset, settings ReadSettings, base tasks.Base, first Source, env Env,
-) ([]schema.Example, Source, error) {
+) (exampleSet, Source, error) {
 	task := cmp.Or(settings.TaskType, DefaultTask(first.Type, base == tasks.EncoderDecoder))
 	o := guessOptions(task, settings, base)
 	o.Like = &first.Dataset
@@ -32,22 +32,17 @@ func readReplayed(
 		o.Like = nil
 		examples, source, err = readDataset(ctx, d, settings, o, env)
 	}
-	if err != nil {
-		return nil, source, err
-	}
-
-	if by := source.Reading.Column(settings.SplitBy); by != nil {
-		for i, x := range examples {
-			examples[i].SplitKey, _ = splitKeyOf(x.Record, by) // A replayed record may lack a split key.
-		}
-	}
-	return examples, source, nil
+	return examples, source, err
 }
 
 // leaksValidation returns a function that reports whether an example shares its input or split key with a validation example.
 // In a split by dates, it also reports any example that is not older than the validation set.
-func (c *Corpus) leaksValidation() func(schema.Example) bool {
-	inputs := c.examples.validationInputs()
+func (c *Corpus) leaksValidation(ctx context.Context) (func(entry) bool, error) {
+	inputs, err := c.examples.validationInputs(ctx)
+	if err != nil {
+		return nil, err
+	}
+
 	keys := map[string]bool{}
 	oldest := ""
 	for _, x := range c.examples {
@@ -61,10 +56,10 @@ func (c *Corpus) leaksValidation() func(schema.Example) bool {
 		}
 	}
 
-	return func(x schema.Example) bool {
+	return func(x entry) bool {
 		isTooNew := c.report.Split.byDate && oldest != "" && x.SplitKey >= oldest
-		return inputs[inputOf(x)] || keys[x.SplitKey] || isTooNew
-	}
+		return inputs[x.input()] || keys[x.SplitKey] || isTooNew
+	}, nil
 }
 
 // setReplayedAside moves the replayed examples from c.examples to c.replayed, so that they do not affect the validation
@@ -74,25 +69,38 @@ func (c *Corpus) setReplayedAside(keys job.Data) {
 		return
 	}
 
-	isReplayed := func(x schema.Example) bool { return x.Set > 0 && keys.Datasets[x.Set-1].Replay }
+	isReplayed := func(x entry) bool { return x.Set > 0 && keys.Datasets[x.Set-1].Replay }
 	c.replayed = c.examples.where(isReplayed)
 	c.examples = slices.DeleteFunc(c.examples, isReplayed)
 }
 
 // tidyReplayed respells replayed labels to match the main data ("Spam" becomes "spam"), and counts or drops duplicates.
-func (c *Corpus) tidyReplayed(settings ReadSettings) {
+func (c *Corpus) tidyReplayed(ctx context.Context, settings ReadSettings) error {
 	if c.replayed == nil {
-		return
+		return nil
 	}
 
-	known := c.examples.listedLabels()
-	for _, x := range c.examples {
-		known[x.Label] = x.From
+	listed, err := c.examples.listedLabels(ctx)
+	if err != nil {
+		return err
 	}
 
-	merged := c.replayed.mergeSpellings(slices.Concat(settings.Labels, slices.Sorted(maps.Keys(known))))
+	known := c.examples.classes()
+	for label := range listed {
+		known[label] = true
+	}
+
+	merged, err := c.replayed.mergeSpellings(ctx, slices.Concat(settings.Labels, slices.Sorted(maps.Keys(known))))
+	if err != nil {
+		return err
+	}
+	if err := c.replayed.addHashes(ctx); err != nil {
+		return err
+	}
+
 	c.report.Spellings = append(c.report.Spellings, merged...)
 	c.report.Duplicates += c.replayed.dropDuplicates(settings.DatasetExactDeduplication)
+	return nil
 }
 
 // checkReplayed returns an error if the task does not accept the record type of some replayed example.
@@ -101,7 +109,7 @@ func (c *Corpus) checkReplayed(task tasks.Task, encoderDecoder bool) error {
 		if !Accepts(task, x.Type, encoderDecoder) {
 			return fmt.Errorf("%s: the replayed record is of type %s, which is for %s, and the job is for %s; "+
 				"expected records of that task, or set the type of datasets[%d]",
-				x.From, x.Type, DefaultTask(x.Type, encoderDecoder), task, x.Set-1)
+				x.from(), x.Type, DefaultTask(x.Type, encoderDecoder), task, x.Set-1)
 		}
 	}
 	return nil
@@ -114,7 +122,7 @@ func (c *Corpus) replayedClasses(keys job.Data) map[string]int {
 		return counts
 	}
 
-	sizes := setSizes(keys, slices.Concat(c.examples, c.replayed))
+	sizes := setSizes(keys, c.withReplayed())
 	draws := drawsOfSets(keys, sizes)
 	drawn := map[string]float64{}
 	for _, x := range c.replayed {
@@ -130,20 +138,22 @@ func (c *Corpus) replayedClasses(keys job.Data) map[string]int {
 // replayRows tokenizes the replayed dataset settings.Datasets[set-1], and returns its rows and a separate report. It drops
 // examples that overlap with the validation set, because they would inflate the scores. Long examples are truncated or
 // split, regardless of the recipe's excess_length_strategy.
-func (c *Corpus) replayRows(
-	ctx context.Context, settings rowSettings, set int, tok *tokenizer.Tokenizer, env Env,
-) ([]shardRow, Report, error) {
+func (c *Corpus) replayRows(ctx context.Context, settings rowSettings, set int, tok *tokenizer.Tokenizer) (*rowSet, Report, error) {
 	settings.Input.System = "" // The main data's system message does not apply to replayed data.
 	settings.ExcessLengthStrategy = "truncate"
 	if settings.TaskType.SplitsLongTexts() {
 		settings.ExcessLengthStrategy = ""
 	}
 
-	dataset := &Corpus{examples: c.replayed.where(func(x schema.Example) bool { return x.Set == set })}
-	dataset.report.Overlap = dataset.examples.drop(c.leaksValidation())
-	dataset.report.OverlapDropped = true
+	leaks, err := c.leaksValidation(ctx)
+	if err != nil {
+		return nil, Report{}, err
+	}
 
-	rows, report, err := dataset.tokenizeRows(ctx, settings, tok, 0, env)
+	examples := c.replayed.where(func(x entry) bool { return x.Set == set })
+	read := ReadReport{Overlap: examples.drop(leaks), OverlapDropped: true}
+
+	rows, report, err := c.tokens.tokenizeRows(ctx, examples, read, settings, tok, 0)
 	if err != nil {
 		return nil, report, fmt.Errorf("datasets[%d] %s: %w", set-1, settings.Datasets[set-1].Path, err)
 	}
@@ -152,16 +162,16 @@ func (c *Corpus) replayRows(
 
 // measureReplayed returns the maximum example length and target length of each replayed dataset, in tokens. It skips
 // datasets of plain text, which can be cut to any length.
-func (c *Corpus) measureReplayed(ctx context.Context, settings rowSettings, tok *tokenizer.Tokenizer, env Env) ([]recipe.Longest, error) {
+func (c *Corpus) measureReplayed(ctx context.Context, settings rowSettings, tok *tokenizer.Tokenizer) ([]recipe.Longest, error) {
 	var all []recipe.Longest
 
 	for i, d := range settings.Datasets {
-		isWhole := func(x schema.Example) bool { return x.Set == i+1 && x.Type != schema.TypeText }
+		isWhole := func(x entry) bool { return x.Set == i+1 && x.Type != schema.TypeText }
 		if !d.Replay || !slices.ContainsFunc(c.replayed, isWhole) {
 			continue
 		}
 
-		_, report, err := c.replayRows(ctx, settings, i+1, tok, env)
+		_, report, err := c.replayRows(ctx, settings, i+1, tok)
 		if err != nil {
 			return nil, err
 		}

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"carillon/data/guess"
-	"carillon/data/records"
 	"carillon/internal/texttable"
 
 	"github.com/dustin/go-humanize/english"
@@ -21,8 +20,7 @@ import (
 // Report counts the examples that were read, used and dropped. Plain text is cut into rows of sequence_len tokens, and
 // each such row counts as one example.
 type Report struct {
-	Sources   []Source
-	Spellings []Spelling
+	ReadReport
 
 	Task            tasks.Task
 	Method, Balance string // values of the recipe keys method and balance
@@ -60,12 +58,8 @@ type Report struct {
 	EmptyReasonings  int    // conversations that train the model to write an empty reasoning block
 	Divided          int    // token_cls examples that were split into several rows to fit sequence_len
 	WithoutLabels    int    // multi-label training examples with an empty label set
-	Unlabeled        int    // examples with the label -1, dropped
-	MaybeUnlabeled   bool   // the labels are -1, 0 and 1, so -1 may mean "no label"
 
 	Positives, Negatives int // numbers of relevant and irrelevant documents in the training examples
-
-	Swapped Swapped
 
 	// Parts lists each dataset's share of an epoch, or is nil if rows are sampled uniformly. Replayed rows are counted
 	// here, and not in the row and token counts above.
@@ -74,6 +68,26 @@ type Report struct {
 
 	Padding shard.Padding // padding in the training batches; zero for a method that runs no steps
 
+	Labels []LabelCount // in the order of class ids
+	Values ValueRange   // range of the training targets, for tasks.Number
+	Scale  job.Scale    // the normalization of the targets, for tasks.Number
+
+	ContextLength int      // the most tokens that the base model takes; 0: unknown
+	ModelWarnings []string // problems found while tokenizing, such as unknown tokens
+
+	recordLengths recipe.LengthCounts // lengths before dropping or truncation, excluding plain text
+	splits        bool                // a text that is too long becomes several examples
+}
+
+// ReadReport is the part of a Report that is known before tokenizing.
+type ReadReport struct {
+	Sources   []Source
+	Spellings []Spelling
+
+	Unlabeled      int  // examples with the label -1, dropped
+	MaybeUnlabeled bool // the labels are -1, 0 and 1, so -1 may mean "no label"
+
+	Swapped     Swapped
 	Split       ValidationSplit
 	NotInSubset int // training examples that train_share has excluded
 
@@ -81,15 +95,6 @@ type Report struct {
 	DuplicatesDropped bool
 	Overlap           int // training examples whose input is also in the validation set
 	OverlapDropped    bool
-	Labels            []LabelCount // in the order of class ids
-	Values            ValueRange   // range of the training targets, for tasks.Number
-	Scale             job.Scale    // the normalization of the targets, for tasks.Number
-
-	ContextLength int      // the most tokens that the base model takes; 0: unknown
-	ModelWarnings []string // problems found while tokenizing, such as unknown tokens
-
-	recordLengths recipe.LengthCounts // lengths before dropping or truncation, excluding plain text
-	splits        bool                // a text that is too long becomes several examples
 }
 
 // ValueRange summarizes numbers.
@@ -119,17 +124,19 @@ func (r Report) RareClass() (name string, ok bool) {
 
 // Source is one dataset of the recipe.
 type Source struct {
-	job.Dataset                   // the dataset with its type and field names filled in
-	Reading      guess.Reading    // the columns and their roles, whether configured or inferred
-	NotSelected  int              // records excluded by the dataset's split or limit setting
-	Examples     int              // all examples read
-	Validation   int              // examples of test_datasets
-	BadRows      int              // number of skipped bad records
-	BadRowErrors []string         // the first few errors
-	Skipped      []records.Record // the bad records; those that could not be parsed have no fields
-	Incomplete   []records.Record // records left out because of a missing value
-	Classes      []string         // the file's class names by number, or the names of its binary label columns
-	Notes        []string         // decisions made while reading the files
+	job.Dataset                // the dataset with its type and field names filled in
+	Reading      guess.Reading // the columns and their roles, whether configured or inferred
+	NotSelected  int           // records excluded by the dataset's split or limit setting
+	Examples     int           // all examples read
+	Validation   int           // examples of test_datasets
+	BadRows      int           // number of skipped bad records
+	BadRowErrors []string      // the first few errors
+	Incomplete   int           // number of records left out because of a missing value
+	Classes      []string      // the file's class names by number, or the names of its binary label columns
+	Notes        []string      // decisions made while reading the files
+	Sampled      int           // number of records from which Reading was inferred, or 0 for all
+
+	leftOut leftOutRecords
 }
 
 // Fill returns the fraction of the computed tokens that are not padding, and whether it is known.
@@ -290,6 +297,9 @@ func (s Source) String() string {
 	hasUnused := slices.ContainsFunc(columns, func(c *guess.Column) bool { return c.Role == guess.NotUsed })
 	if outputIsGuessed || hasUnused {
 		text += "\n" + guess.Table(columns)
+		if s.Sampled > 0 {
+			text += fmt.Sprintf("\n  (the columns of a random sample of %d records)", s.Sampled)
+		}
 	}
 	if s.Reading.Guessed && s.Template != "" {
 		text += fmt.Sprintf("\n  template: %q", s.Template)
@@ -343,7 +353,7 @@ func percent(n, of int) string {
 func (r Report) Removed() int {
 	n := r.Dropped + r.Unusable + r.Unlabeled
 	for _, s := range r.Sources {
-		n += s.BadRows + len(s.Incomplete)
+		n += s.BadRows + s.Incomplete
 	}
 	for _, p := range r.Parts {
 		n += p.Dropped + p.Overlap

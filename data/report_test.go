@@ -16,7 +16,8 @@ func withWarnings(r Report) string {
 }
 
 func TestReport(t *testing.T) {
-	r := Report{
+	read := ReadReport{
+		Duplicates: 4, Overlap: 1,
 		Sources: []Source{
 			{
 				Dataset: job.Dataset{Path: "train.csv", Type: schema.TypeClassification}, Reading: guess.Reading{Guessed: true},
@@ -27,9 +28,11 @@ func TestReport(t *testing.T) {
 				Reading: guess.Reading{Guessed: true, HadType: true},
 			},
 		},
-		Task: tasks.SeqCls, Method: "lora", Balance: "none", SequenceLen: 32,
+	}
+	r := Report{
+		ReadReport: read, Task: tasks.SeqCls, Method: "lora", Balance: "none", SequenceLen: 32,
 		Train: 50, Examples: 50, Validation: 10, ValidationExamples: 10, Tokens: 400, ValidationTokens: 90, P50: 7, P95: 20, Longest: 32,
-		Truncated: 12, LongestLeftOut: 44, Padding: shard.Padding{Text: 400, Computed: 1600}, Duplicates: 4, Overlap: 1,
+		Truncated: 12, LongestLeftOut: 44, Padding: shard.Padding{Text: 400, Computed: 1600},
 		Labels: []LabelCount{{"bad", 46, 9}, {"good", 4, 1}},
 	}
 

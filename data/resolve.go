@@ -2,6 +2,7 @@ package data
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -17,7 +18,7 @@ import (
 
 // Resolve adds the task, the labels and other properties of the examples to facts, from which the recipe's defaults are
 // derived. It returns the spec with these defaults, and an error if the data does not fit the recipe.
-func (c *Corpus) Resolve(r recipe.Recipe, facts *recipe.Facts, encoderDecoder bool) (job.Spec, error) {
+func (c *Corpus) Resolve(ctx context.Context, r recipe.Recipe, facts *recipe.Facts, encoderDecoder bool) (job.Spec, error) {
 	var err error
 	if facts.Data.Task, err = c.chooseTask(cmp.Or(r.Spec().TaskType, facts.Data.Task), encoderDecoder); err != nil {
 		return job.Spec{}, err
@@ -28,7 +29,7 @@ func (c *Corpus) Resolve(r recipe.Recipe, facts *recipe.Facts, encoderDecoder bo
 	if err != nil {
 		return spec, err
 	}
-	if facts.Data, err = c.Describe(spec, encoderDecoder); err != nil {
+	if facts.Data, err = c.Describe(ctx, spec, encoderDecoder); err != nil {
 		return spec, err
 	}
 
@@ -45,7 +46,7 @@ func (c *Corpus) Resolve(r recipe.Recipe, facts *recipe.Facts, encoderDecoder bo
 
 // Describe checks that the examples fit a spec, and returns their properties, such as the labels and the input format.
 // It may modify the examples for the task, for instance by dropping unlabeled ones. It is idempotent.
-func (c *Corpus) Describe(spec job.Spec, encoderDecoder bool) (recipe.Data, error) {
+func (c *Corpus) Describe(ctx context.Context, spec job.Spec, encoderDecoder bool) (recipe.Data, error) {
 	if _, err := c.chooseTask(spec.TaskType, encoderDecoder); err != nil {
 		return recipe.Data{}, err
 	}
@@ -63,14 +64,19 @@ func (c *Corpus) Describe(spec job.Spec, encoderDecoder bool) (recipe.Data, erro
 	if err := checkUnusedSplitKeys(spec.Data); err != nil {
 		return recipe.Data{}, err
 	}
-	if err := c.CheckBaseline(spec.Baseline, false); err != nil {
+	if err := c.CheckBaseline(ctx, spec.Baseline, false); err != nil {
 		return recipe.Data{}, err
 	}
 	if err := c.checkReplayed(spec.TaskType, encoderDecoder); err != nil {
 		return recipe.Data{}, err
 	}
 
-	facts := recipe.Data{Task: spec.TaskType, Format: c.inputFormat(), Pairs: c.hasPairs()}
+	format, err := c.inputFormat(ctx)
+	if err != nil {
+		return recipe.Data{}, err
+	}
+
+	facts := recipe.Data{Task: spec.TaskType, Format: format, Pairs: c.examples.hasPairs()}
 	for i, source := range c.report.Sources {
 		if i < len(spec.Datasets) {
 			facts.Datasets = append(facts.Datasets, source.Reading.Dataset)
@@ -80,16 +86,11 @@ func (c *Corpus) Describe(spec job.Spec, encoderDecoder bool) (recipe.Data, erro
 	}
 
 	if prepare := encoders[spec.TaskType].prepare; prepare != nil {
-		if err := prepare(c, taskSettings{Data: spec.Data, Objective: spec.Objective}, &facts); err != nil {
+		if err := prepare(ctx, c, taskSettings{Data: spec.Data, Objective: spec.Objective}, &facts); err != nil {
 			return recipe.Data{}, err
 		}
 	}
 	return facts, nil
-}
-
-// hasPairs reports whether an example has two texts.
-func (c *Corpus) hasPairs() bool {
-	return slices.ContainsFunc(c.examples, func(x schema.Example) bool { return x.Text2 != "" })
 }
 
 // chooseTask returns the recipe's task, or the default task for the first example if the recipe has none. It returns an
@@ -101,7 +102,7 @@ func (c *Corpus) chooseTask(ofRecipe tasks.Task, encoderDecoder bool) (tasks.Tas
 
 	first := c.examples[0]
 	task := cmp.Or(ofRecipe, DefaultTask(first.Type, encoderDecoder))
-	i := slices.IndexFunc(c.examples, func(x schema.Example) bool { return !Accepts(task, x.Type, encoderDecoder) })
+	i := slices.IndexFunc(c.examples, func(x entry) bool { return !Accepts(task, x.Type, encoderDecoder) })
 	if i < 0 {
 		return task, nil
 	}
@@ -111,15 +112,15 @@ func (c *Corpus) chooseTask(ofRecipe tasks.Task, encoderDecoder bool) (tasks.Tas
 	switch {
 	case encoderDecoder && !Accepts(suggested, x.Type, encoderDecoder):
 		return "", fmt.Errorf("the base model is an encoder-decoder: expected records with source and target, or prompt and completion; "+
-			"%s is of type %s", x.From, x.Type)
+			"%s is of type %s", x.from(), x.Type)
 	case ofRecipe != "" && Accepts(task, x.Type, !encoderDecoder):
 		return "", fmt.Errorf("task_type: %s does not fit the base model's architecture; use %s, or another base model",
 			task, suggested)
 	case ofRecipe != "":
 		return "", fmt.Errorf("task_type: %s; the data is for %s: %s is of type %s; change task_type, or use %s",
-			task, suggested, x.From, x.Type, describeNeededData(task))
+			task, suggested, x.from(), x.Type, describeNeededData(task))
 	}
-	return "", fmt.Errorf("the data is for two tasks: %s at %s, %s at %s; a job has one", task, first.From, suggested, x.From)
+	return "", fmt.Errorf("the data is for two tasks: %s at %s, %s at %s; a job has one", task, first.from(), suggested, x.from())
 }
 
 // describeNeededData says which records a task trains on.
@@ -135,14 +136,10 @@ func describeNeededData(task tasks.Task) string {
 
 // checkUnusedKeys returns an error if a recipe key has no effect on this data, such as chat_template without conversations.
 func (c *Corpus) checkUnusedKeys(spec job.Spec, encoderDecoder bool) error {
-	has := func(types ...string) bool {
-		hasType := func(x schema.Example) bool { return slices.Contains(types, x.Type) }
-		return slices.ContainsFunc(c.examples, hasType) || slices.ContainsFunc(c.replayed, hasType)
-	}
-	hasChats := slices.ContainsFunc(c.examples, isChat) || slices.ContainsFunc(c.replayed, isChat)
-	hasSources := encoderDecoder || has(schema.TypeSeq2Seq)
+	hasChats := c.examples.hasChats() || c.replayed.hasChats()
+	hasSources := encoderDecoder || c.examples.hasType(schema.TypeSeq2Seq) || c.replayed.hasType(schema.TypeSeq2Seq)
 
-	isNotText := func(x schema.Example) bool { return x.Type != schema.TypeText }
+	isNotText := func(x entry) bool { return x.Type != schema.TypeText }
 	switch {
 	case spec.ChatTemplate != "" && !hasChats:
 		return fmt.Errorf("chat_template: %s; only conversations (type messages or sharegpt) use it, and the data has none",

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"context"
 	"encoding/json"
 	"math"
 	"reflect"
@@ -112,7 +113,7 @@ func TestResolve(t *testing.T) {
 			}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			r := &Corpus{examples: tt.examples}
+			r := corpusOf(tt.examples...)
 			got, err := resolve(r, tt.spec, tt.encoderDecoder)
 			if err != nil {
 				t.Fatal(err)
@@ -214,7 +215,7 @@ func TestResolveRefuses(t *testing.T) {
 			Objective: job.Objective{ClassWeights: []float64{1}},
 		}, false, `1 weights for 2 labels; expected one for each of ["a" "b"]`},
 	} {
-		_, err := resolve(&Corpus{examples: tt.examples}, tt.spec, tt.encoderDecoder)
+		_, err := resolve(corpusOf(tt.examples...), tt.spec, tt.encoderDecoder)
 		if err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("err = %v; want %q", err, tt.want)
 		}
@@ -352,7 +353,7 @@ func resolve(c *Corpus, spec job.Spec, encoderDecoder bool) (job.Spec, error) {
 	if err != nil {
 		return spec, err
 	}
-	resolved, err := c.Resolve(r, &recipe.Facts{}, encoderDecoder)
+	resolved, err := c.Resolve(context.Background(), r, &recipe.Facts{}, encoderDecoder)
 
 	spec.Objective = resolved.Objective
 	spec.ExcessLengthStrategy = resolved.ExcessLengthStrategy

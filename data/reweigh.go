@@ -59,7 +59,7 @@ func stratumOf(r records.Record, column string) string {
 }
 
 // weigh returns each cell's sampling probability within its set, and records the effect of balance_by in the report.
-func (t *Tokenized) weigh(members map[cell][]*shardRow) (map[cell]float64, error) {
+func (t *Tokenized) weigh(members map[cell][]*rowOutline) (map[cell]float64, error) {
 	fractions := map[cell]float64{}
 	summary := reweighed{strata: map[string]bool{}}
 	for set := range len(t.settings.Datasets) + 1 {
@@ -95,7 +95,7 @@ type crossTable struct {
 	total   float64
 }
 
-func newCrossTable(members map[cell][]*shardRow, set int) crossTable {
+func newCrossTable(members map[cell][]*rowOutline, set int) crossTable {
 	t := crossTable{
 		set:     set,
 		cells:   map[cell]float64{},

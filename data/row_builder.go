@@ -1,35 +1,33 @@
 package data
 
 import (
-	"cmp"
-
-	"carillon/data/schema"
-	"carillon/internal/spill"
 	"carillon/job"
-	"carillon/job/recipe"
 	"carillon/shard"
 )
 
-// shardRow is a row of the shard, with the file and line of its examples.
+// shardRow is a row of the shard, with the examples that it is from.
 type shardRow struct {
 	shard.Example
-	from    []string
+	from    []int  // indexes of the examples; nil for a row of concatenated texts
 	set     int    // i+1 if the row is from a weighted datasets[i], otherwise 0
 	stratum string // the example's value in the balance_by column, or ""
 }
 
-// rowBuilder makes the rows from the tokenized examples, in the order of the data, and
-// counts them.
+// rowBuilder makes rows from tokenized examples, which it gets in the order of the data. It holds only the rows that are not
+// complete yet.
 type rowBuilder struct {
-	settings tokenSettings
-	report   Report
-	rows     []shardRow
-	streams  [2]stream // buffered plain text, indexed by trainStream and validationStream
-	packer   *packer   // nil unless whole examples are packed
-	tokens   spill.Keeper
-	lengths  []int  // the training examples' lengths
-	set      int    // shardRow.set for the rows of the current example
-	stratum  string // shardRow.stratum for the rows of the current example
+	length  int  // sequence_len
+	wrapped bool // a row may span several texts
+
+	onExample func(shard.Example) // called for each row before it is packed; may be nil
+	emit      func(shardRow)
+
+	streams [2][]int32 // plain text that does not fill a row yet, indexed by trainStream and validationStream
+	packer  *packer    // nil unless whole examples are packed
+
+	set     int    // shardRow.set for the rows of the current example
+	stratum string // shardRow.stratum for the rows of the current example
+	dataset int    // the position of its dataset in the recipe
 }
 
 // These are the indexes of rowBuilder.streams.
@@ -38,90 +36,47 @@ const (
 	validationStream
 )
 
-// stream holds concatenated texts, cut into rows.
-type stream struct {
-	full [][]int32 // complete rows of sequence_len tokens
-	rest []int32   // tokens that do not fill a row yet
+// packing says how examples become rows.
+type packing struct {
+	length   int // sequence_len
+	packed   bool
+	strategy string
 }
 
-func newRowBuilder(settings rowSettings, report Report) *rowBuilder {
-	report.Task = settings.TaskType
-	report.Method = settings.method
-	report.Balance = settings.Balance
-	report.Scale = cmp.Or(settings.TargetScale, settings.Input.Unit)
-	report.SequenceLen = settings.SequenceLen
-	report.Truncates = settings.ExcessLengthStrategy == "truncate"
-	report.splits = settings.TaskType.SplitsLongTexts() && settings.ExcessLengthStrategy == ""
-	report.recordLengths = recipe.LengthCounts{}
-	report.CanSetSide = settings.TruncationSide == "" && recipe.Accepts(settings.TaskType, "truncation_side")
-	report.MaxTargetLength = settings.MaxTargetLength
-	report.MLMProbability = settings.MLMProbability
+func (s tokenSettings) packing() packing {
+	return packing{length: s.SequenceLen, packed: s.SamplePacking, strategy: s.PackingStrategy}
+}
 
-	for _, name := range settings.Labels {
-		report.Labels = append(report.Labels, LabelCount{Name: name})
-	}
-
-	b := &rowBuilder{settings: settings.tokenSettings, report: report}
-	if settings.SamplePacking && settings.PackingStrategy != job.Wrapped {
-		b.packer = newPacker(settings.SequenceLen, &b.tokens)
+func newRowBuilder(p packing, emit func(shardRow)) *rowBuilder {
+	b := &rowBuilder{length: p.length, wrapped: p.strategy == job.Wrapped, emit: emit}
+	if p.packed && !b.wrapped {
+		b.packer = newPacker(p.length, emit)
 	}
 	return b
 }
 
-// add adds a tokenized example, or counts why it is not used.
-func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
+// add adds the rows of example i.
+func (b *rowBuilder) add(i int, e entry, tokenized tokenizedExample) {
 	// The streams may still hold text of the previous dataset. If this example's dataset is sampled separately, with
 	// its own weight, turn that text into rows now, so that no row mixes the two.
-	if x.Set != b.set {
+	if e.Set != b.set {
 		b.flushAll()
 	}
 
-	b.set = x.Set
-	b.stratum = x.Stratum
-
-	r := &b.report
-	isTooLong := tokenized.outcome == truncated || tokenized.outcome == dropped
-	hasLongRows := tokenized.rowsDropped+tokenized.rowsTruncated > 0
-	if isTooLong || hasLongRows {
-		r.LongestLeftOut = max(r.LongestLeftOut, tokenized.fullLen)
-	}
-	if tokenized.outcome != unusable && !tokenized.plainText {
-		r.recordLengths.Add(tokenized.neededLength())
-	}
-	if tokenized.onlyTarget {
-		r.LongTargets++
-	}
-	if tokenized.sourceAndTarget {
-		r.BothTruncated++
+	// Each dataset has its own validation loss.
+	if e.origin.index != b.dataset {
+		b.flush(validationStream, nil)
 	}
 
-	switch tokenized.outcome {
-	case kept:
-		// The example is counted with its rows, below.
-	case dropped:
-		r.Dropped++
-		return
-	case unusable:
-		r.Unusable++
-		if r.Unusable == 1 {
-			r.FirstUnusable = tokenized.err.Error()
-		}
-		return
-	case truncated:
-		r.Truncated++
-	}
-
-	r.Dropped += tokenized.rowsDropped
-	r.Truncated += tokenized.rowsTruncated
-	if count := encoders[b.settings.TaskType].count; count != nil {
-		count(r, x, tokenized)
-	}
+	b.dataset = e.origin.index
+	b.set = e.Set
+	b.stratum = e.Stratum
 
 	for _, row := range tokenized.rows {
 		if tokenized.plainText {
-			b.addText(x, row.Tokens)
+			b.addText(i, e, row.Tokens)
 		} else {
-			b.addRow(row, x.From)
+			b.addRow(row, []int{i})
 		}
 	}
 }
@@ -132,107 +87,64 @@ func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
 // With packing_strategy: wrapped, a row may span several texts. Otherwise a row holds only contiguous text, so a stream is
 // flushed at the end of each text. It is also flushed when the next chunk of the text goes to the other stream, as happens
 // if some chunks are held out for validation.
-func (b *rowBuilder) addText(x schema.Example, tokens []int32) {
+func (b *rowBuilder) addText(i int, e entry, tokens []int32) {
 	split, otherSplit := trainStream, validationStream
-	if x.Validation {
+	if e.Validation {
 		split, otherSplit = otherSplit, split
 	}
 
-	if b.settings.PackingStrategy != job.Wrapped {
-		b.flush(otherSplit, x.From)
+	var from []int
+	if !b.wrapped {
+		from = []int{i}
+		b.flush(otherSplit, []int{i - 1})
 	}
 
-	s := &b.streams[split]
-	n := b.settings.SequenceLen
-	s.rest = append(s.rest, tokens...)
-	for len(s.rest) >= n {
-		s.full = append(s.full, b.tokens.Ints(s.rest[:n:n]))
-		s.rest = s.rest[n:]
+	rest := append(b.streams[split], tokens...)
+	for len(rest) >= b.length {
+		b.addRow(shard.Example{Tokens: rest[:b.length:b.length], Validation: e.Validation}, from)
+		rest = rest[b.length:]
 	}
+	b.streams[split] = rest
 
-	if b.settings.PackingStrategy != job.Wrapped && !x.Continued {
-		b.flush(split, x.From)
+	if !b.wrapped && !e.Continued {
+		b.flush(split, from)
 	}
 }
 
-// flush turns a stream's tokens into rows, and empties it. A last row of one token is dropped: it has nothing to predict.
-func (b *rowBuilder) flush(split int, from string) {
-	for _, row := range append(b.streams[split].full, b.streams[split].rest) {
-		if len(row) > 1 {
-			b.addRow(shard.Example{Tokens: row, Validation: split == validationStream}, from)
-		}
+// flush turns a stream's tokens into a row, and empties it. A single token is dropped: it has nothing to predict.
+func (b *rowBuilder) flush(split int, from []int) {
+	if rest := b.streams[split]; len(rest) > 1 {
+		b.addRow(shard.Example{Tokens: rest, Validation: split == validationStream}, from)
 	}
-	b.streams[split] = stream{}
+	b.streams[split] = nil
 }
 
 func (b *rowBuilder) flushAll() {
 	for split := range b.streams {
-		b.flush(split, "concatenated texts")
+		b.flush(split, nil)
 	}
 }
 
-// addRow adds an example and counts it.
-func (b *rowBuilder) addRow(x shard.Example, from string) {
-	added := shardRow{Example: x, from: []string{from}, set: b.set, stratum: b.stratum}
-	if b.packer != nil {
-		b.packer.add(added)
-	} else {
-		added.Example = spillRow(&b.tokens, x)
-		b.rows = append(b.rows, added)
-	}
-
-	r := &b.report
-	rows := x.Rows(r.Task)
-	tokens := 0
-	for _, row := range rows {
-		tokens += len(row.Tokens)
-	}
-	if x.Group != nil {
-		r.GroupRows = max(r.GroupRows, len(rows))
-	}
-
+func (b *rowBuilder) addRow(x shard.Example, from []int) {
 	if x.Validation {
-		r.ValidationExamples++
-		r.ValidationTokens += tokens
-		return
+		x.Dataset = b.dataset
+	}
+	if b.onExample != nil {
+		b.onExample(x)
 	}
 
-	r.Examples++
-	r.Tokens += tokens
-	r.TrainedTokens += countTrained(rows...)
-	b.lengths = append(b.lengths, len(x.Tokens))
+	row := shardRow{Example: x, from: from, set: b.set, stratum: b.stratum}
+	if b.packer != nil {
+		b.packer.add(row)
+	} else {
+		b.emit(row)
+	}
 }
 
-// finish returns all rows and the completed report.
-func (b *rowBuilder) finish() ([]shardRow, Report) {
+// finish emits the remaining rows.
+func (b *rowBuilder) finish() {
 	b.flushAll()
 	if b.packer != nil {
-		b.rows = b.packer.finish()
+		b.packer.finish()
 	}
-
-	r := &b.report
-	for _, row := range b.rows {
-		if row.Validation {
-			r.Validation++
-		}
-	}
-
-	r.Train = len(b.rows) - r.Validation
-	r.setLengths(b.lengths)
-	return b.rows, b.report
-}
-
-// countTrained returns the number of tokens with loss. In a row without labels, all tokens count.
-func countTrained(rows ...shard.Example) (n int) {
-	for _, x := range rows {
-		if x.Labels == nil {
-			n += len(x.Tokens)
-		}
-		for _, l := range x.Labels {
-			if l != shard.Ignore {
-				n++
-			}
-		}
-	}
-	return n
 }

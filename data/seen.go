@@ -1,8 +1,10 @@
 package data
 
 import (
+	"context"
 	"crypto/sha256"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -10,23 +12,17 @@ import (
 )
 
 // CountTrained returns how many of the given examples are among the training or replayed examples, even in another format.
-func (c *Corpus) CountTrained(examples []schema.Example) (n int) {
-	times := map[contentHash]int{} // how often training has each hash of the examples
+func (c *Corpus) CountTrained(ctx context.Context, examples []schema.Example) (n int, _ error) {
+	asked := map[contentHash]bool{}
 	for _, x := range examples {
 		for _, h := range slices.Concat(formsOf(x), linesOf(x)) {
-			times[h] = 0
+			asked[h] = true
 		}
 	}
 
-	for x := range c.withReplayed {
-		if x.Validation {
-			continue
-		}
-		for _, h := range slices.Concat(formsOf(x), linesOf(x)) {
-			if _, isAsked := times[h]; isAsked {
-				times[h]++
-			}
-		}
+	times, err := c.withReplayed().countInTraining(ctx, asked)
+	if err != nil {
+		return 0, err
 	}
 
 	// Different texts share some lines, such as a copyright notice, or the start of a prompt.
@@ -45,13 +41,45 @@ func (c *Corpus) CountTrained(examples []schema.Example) (n int) {
 			n++
 		}
 	}
-	return n
+	return n, nil
+}
+
+// countInTraining counts how often the training examples have each of some forms and lines.
+func (s exampleSet) countInTraining(ctx context.Context, asked map[contentHash]bool) (map[contentHash]int, error) {
+	const what = "looking for examples that are trained on"
+
+	findAsked := func(i int) ([]contentHash, error) {
+		if s[i].Validation {
+			return nil, nil
+		}
+
+		x, err := s[i].load()
+		if err != nil {
+			return nil, err
+		}
+
+		hashes := slices.Concat([]contentHash{s[i].input()}, otherFormsOf(x), linesOf(x))
+		return slices.DeleteFunc(hashes, func(h contentHash) bool { return !asked[h] }), nil
+	}
+
+	sorted := slices.SortedFunc(maps.Keys(asked), contentHash.compare)
+	return cached(s, what, sorted, func() (map[contentHash]int, error) {
+		times := map[contentHash]int{}
+		err := inParallel(ctx, len(s), findAsked, func(i int, found []contentHash) error {
+			s.showProgress(what, i)
+			for _, h := range found {
+				times[h]++
+			}
+			return nil
+		})
+		return times, err
+	})
 }
 
 // formsOf returns hashes of an example's input, of its record, and of its question and answer without a prompt format.
-func formsOf(x schema.Example) []contentHash {
-	forms := []contentHash{inputOf(x)}
+func formsOf(x schema.Example) []contentHash { return append(otherFormsOf(x), inputOf(x)) }
 
+func otherFormsOf(x schema.Example) (forms []contentHash) {
 	if x.Record.Fields != nil {
 		h := sha256.New()
 		fmt.Fprint(h, x.Record.Fields) // A map is printed in the order of its keys.

@@ -20,11 +20,11 @@ func TestATrainedExampleIsFoundInAnotherFormat(t *testing.T) {
 		return schema.Example{Messages: []chat.Message{{Role: "user", Content: question}, {Role: "assistant", Content: "Yes."}}}
 	}
 
-	c := &Corpus{examples: []schema.Example{text("abcd"), text("zu"), text("zv"), text("zw"), {Prompt: "Is it loud?", Completion: " Yes."}}}
-	if n := c.CountTrained([]schema.Example{text("cdef"), conversation("Is it loud?")}); n != 2 {
+	c := corpusOf(text("abcd"), text("zu"), text("zv"), text("zw"), schema.Example{Prompt: "Is it loud?", Completion: " Yes."})
+	if n := must(c.CountTrained(t.Context(), []schema.Example{text("cdef"), conversation("Is it loud?")})); n != 2 {
 		t.Errorf("%d of 2 trained examples are found", n)
 	}
-	if n := c.CountTrained([]schema.Example{text("defgh"), text("zx"), conversation("Is it old?")}); n != 0 {
+	if n := must(c.CountTrained(t.Context(), []schema.Example{text("defgh"), text("zx"), conversation("Is it old?")})); n != 0 {
 		t.Errorf("%d new examples count as trained", n)
 	}
 }

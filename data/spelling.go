@@ -2,7 +2,9 @@ package data
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -17,17 +19,29 @@ func tidy(label string) string { return strings.Join(strings.Fields(label), " ")
 
 // mergeSpellings gives each class a single spelling: the one in labels, or else the most common one. A spelling that is
 // listed in labels is never changed, so listing two spellings keeps them as separate classes.
-func (s exampleSet) mergeSpellings(labels []string) (merged []Spelling) {
+func (s exampleSet) mergeSpellings(ctx context.Context, labels []string) (merged []Spelling, _ error) {
 	counts := map[string]int{}
-	for _, x := range s {
-		if x.Type == schema.TypeClassification {
-			counts[x.Label]++
+	for _, e := range s {
+		if e.Type == schema.TypeClassification {
+			counts[e.Label]++
 		}
-		if x.Type == schema.TypeMultiLabel {
+	}
+
+	multiLabel := s.where(func(e entry) bool { return e.Type == schema.TypeMultiLabel })
+	listed, err := scan(ctx, multiLabel, "counting the labels", nil, func(examples iter.Seq[schema.Example]) map[string]int {
+		listed := map[string]int{}
+		for x := range examples {
 			for _, label := range x.Labels {
-				counts[label]++
+				listed[label]++
 			}
 		}
+		return listed
+	})
+	if err != nil {
+		return nil, err
+	}
+	for label, n := range listed {
+		counts[label] += n
 	}
 
 	chosen := chooseSpellings(counts, labels)
@@ -39,23 +53,11 @@ func (s exampleSet) mergeSpellings(labels []string) (merged []Spelling) {
 		}
 	}
 
-	for i, x := range s {
-		s[i].Label = cmp.Or(renamed[x.Label], x.Label)
-		if x.Type == schema.TypeMultiLabel {
-			s[i].Labels = renameSet(x.Labels, renamed)
-			s[i].Absent = renameSet(x.Absent, renamed)
-		}
+	for i, e := range s {
+		s[i].Label = cmp.Or(renamed[e.Label], e.Label)
 	}
-	return merged
-}
-
-// renameSet renames labels in place, and returns them sorted and without duplicates.
-func renameSet(labels []string, renamed map[string]string) []string {
-	for i, label := range labels {
-		labels[i] = cmp.Or(renamed[label], label)
-	}
-	slices.Sort(labels)
-	return slices.Compact(labels)
+	multiLabel.renameLists(listRename{names: renamed, areSets: true})
+	return merged, nil
 }
 
 // chooseSpellings maps each spellingKey to the name of its class. counts holds the number of examples per spelling.
@@ -79,7 +81,7 @@ type Spelling struct {
 }
 
 // spellingsNote returns one sentence about all Spellings, or "".
-func (r Report) spellingsNote() string {
+func (r ReadReport) spellingsNote() string {
 	const maxShown = 6
 
 	var parts []string

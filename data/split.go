@@ -20,7 +20,7 @@ import (
 // training examples of a class, or if they are so many that they would dominate the validation set.
 //
 // It is an error if test_datasets have already provided validation examples.
-func splitAtRandom(examples []schema.Example, size float64, seed uint64) error {
+func splitAtRandom(examples exampleSet, size float64, seed uint64) error {
 	if size == 0 {
 		return nil
 	}
@@ -60,7 +60,7 @@ func splitAtRandom(examples []schema.Example, size float64, seed uint64) error {
 }
 
 // splitByDate holds out the newest examples, whose split keys must be dates. The oldest date is always kept for training.
-func splitByDate(examples []schema.Example, size float64) error {
+func splitByDate(examples exampleSet, size float64) error {
 	if size == 0 {
 		return nil
 	}
@@ -81,7 +81,7 @@ func splitByDate(examples []schema.Example, size float64) error {
 
 // splitter holds out examples, one split key at a time.
 type splitter struct {
-	examples  []schema.Example
+	examples  exampleSet
 	members   map[string][]int // indexes of the examples, by split key
 	remaining map[string]int   // training examples, by class
 	held      int              // examples held out so far
@@ -89,8 +89,8 @@ type splitter struct {
 }
 
 // newSplitter indexes the examples by split key. size is val_set_size. It returns an error if no such split is possible.
-func newSplitter(examples []schema.Example, size float64) (*splitter, error) {
-	if n := countValidation(examples); n > 0 {
+func newSplitter(examples exampleSet, size float64) (*splitter, error) {
+	if n := examples.countValidation(); n > 0 {
 		return nil, fmt.Errorf("val_set_size %v: test_datasets already provide %s; expected only one of these keys",
 			size, plural(n, "example"))
 	}
@@ -113,7 +113,7 @@ func newSplitter(examples []schema.Example, size float64) (*splitter, error) {
 			size, plural(len(examples), "example"))
 	}
 
-	for i, key := range splitKeys(examples, contentOf) {
+	for i, key := range splitKeys(examples, entry.content) {
 		s.members[key] = append(s.members[key], i)
 		s.remaining[examples[i].Label]++
 	}

@@ -1,9 +1,15 @@
 package data
 
 import (
+	"cmp"
+	"context"
+	"iter"
 	"maps"
 	"regexp"
 	"slices"
+	"strings"
+
+	"github.com/zeebo/xxh3"
 
 	"carillon/data/chat"
 	"carillon/data/schema"
@@ -19,16 +25,23 @@ func isGeneric(withPrompt, all int) bool { return withPrompt > max(genericPrompt
 // SharedFirstTexts finds the texts that are the first text of several pairs, such as a premise with several hypotheses, and
 // maps each to its number of pairs. The validation split keeps such pairs together. Texts that are so frequent that they
 // count as generic prompts are omitted, because the split may separate their pairs.
-func (c *Corpus) SharedFirstTexts() map[string]int {
-	counts := map[string]int{}
-	for _, x := range c.examples {
-		if x.Text2 != "" {
-			counts[x.Text]++
-		}
-	}
+func (c *Corpus) SharedFirstTexts(ctx context.Context) (map[string]int, error) {
+	pairs := c.examples.where(func(e entry) bool { return e.IsPair })
 
-	maps.DeleteFunc(counts, func(_ string, n int) bool { return n == 1 || isGeneric(n, c.Len()) })
-	return counts
+	return scan(ctx, pairs, "looking for related pairs", c.Len(), func(examples iter.Seq[schema.Example]) map[string]int {
+		seen := map[xxh3.Uint128]bool{}
+		counts := map[string]int{}
+		for x := range examples {
+			hash := xxh3.HashString128(x.Text)
+			if seen[hash] {
+				counts[strings.Clone(x.Text)] = max(counts[x.Text], 1) + 1
+			}
+			seen[hash] = true
+		}
+
+		maps.DeleteFunc(counts, func(_ string, n int) bool { return isGeneric(n, c.Len()) })
+		return counts
+	})
 }
 
 // splitKeys returns the split key of each example. Examples with the same key all go to the training set, or all to the
@@ -37,35 +50,43 @@ func (c *Corpus) SharedFirstTexts() map[string]int {
 // An example whose SplitKey is set, for instance by split_by, keeps it. The other examples form a graph, in which two are
 // connected if the hash function gives them the same value, or if they have a part in common, such as their prompt.
 // Each connected component uses its smallest hash as the key, so the key does not depend on the order of the records.
-func splitKeys(examples []schema.Example, hash func(schema.Example) contentHash) []string {
-	keys := make([]string, len(examples))
-	linked := map[contentHash][]int{}
+func splitKeys(examples exampleSet, hash func(entry) contentHash) []string {
+	type link struct {
+		hash    contentHash
+		example int
+	}
 
-	for i, x := range examples {
-		if x.SplitKey != "" {
-			keys[i] = x.SplitKey
+	keys := make([]string, len(examples))
+	var links []link
+	for i, e := range examples {
+		if e.SplitKey != "" {
+			keys[i] = e.SplitKey
 			continue
 		}
 
-		keys[i] = hash(x).String()
-		for _, link := range linksOf(x) {
-			members := linked[link]
-			isListed := len(members) > 0 && members[len(members)-1] == i
-			if !isListed {
-				linked[link] = append(members, i)
-			}
+		keys[i] = hash(e).String()
+		for _, h := range e.links() {
+			links = append(links, link{hash: h, example: i})
 		}
 	}
 
+	// Sorting brings the members of each link together, in a fraction of the memory that a map would take.
+	slices.SortFunc(links, func(a, b link) int { return cmp.Or(a.hash.compare(b.hash), a.example-b.example) })
+	links = slices.Compact(links)
+
 	sets := disjointSets{}
-	for _, members := range linked {
-		if isGeneric(len(members), len(examples)) {
-			continue
+	for len(links) > 0 {
+		n := 1
+		for n < len(links) && links[n].hash == links[0].hash {
+			n++
 		}
 
-		for _, i := range members[1:] {
-			sets.join(keys[members[0]], keys[i])
+		if !isGeneric(n, len(examples)) {
+			for _, other := range links[1:n] {
+				sets.join(keys[links[0].example], keys[other.example])
+			}
 		}
+		links = links[n:]
 	}
 
 	for i, key := range keys {
@@ -78,8 +99,8 @@ func splitKeys(examples []schema.Example, hash func(schema.Example) contentHash)
 var upToLastSpeaker = regexp.MustCompile(`(?is)^.*\b(?:assistant|answer|response):`)
 
 // linksOf returns hashes of parts of an example, such as its prompt. If two examples share such a link, training on one
-// could reveal the answer of the other, so they must not be separated by the validation split.
-func linksOf(x schema.Example) []contentHash {
+// could reveal the answer of the other, so they must not be separated by the validation split. input is inputOf(x).
+func linksOf(x schema.Example, input contentHash) []contentHash {
 	// Text pairs are linked by their first text, which is a prompt, a question or a premise.
 	if x.Text2 != "" {
 		return []contentHash{inputOf(schema.Example{Text: x.Text})}
@@ -91,7 +112,7 @@ func linksOf(x schema.Example) []contentHash {
 		return nil
 	}
 
-	links := []contentHash{inputOf(x)}
+	links := []contentHash{input}
 
 	// A long conversation may extend a shorter one, and then contains its answer. Link them by their first prompt.
 	firstAnswer := slices.IndexFunc(x.Messages, func(m chat.Message) bool { return m.Role == "assistant" })

@@ -44,7 +44,7 @@ func TestRecordsWithOnePromptStayTogether(t *testing.T) {
 				t.Fatalf("%s: %v", name, err)
 			}
 
-			for i, x := range c.examples {
+			for i, x := range whole(c.examples) {
 				if x.Validation != c.examples[i-i%each].Validation {
 					t.Fatalf("%s, %d folds: prompt %d is on both sides", name, keys.NumFolds, i/each)
 				}
@@ -62,7 +62,7 @@ func TestAGenericPromptIsDivided(t *testing.T) {
 		examples = append(examples, schema.Example{Prompt: "Write a poem.", Completion: strconv.Itoa(i)})
 	}
 
-	if err := splitAtRandom(examples, 0.1, 1); err != nil || countValidation(examples) != 10 {
+	if err := splitExamples(examples, 0.1, 1); err != nil || countValidation(examples) != 10 {
 		t.Errorf("%d validation examples, want 10; %v", countValidation(examples), err)
 	}
 }
@@ -71,7 +71,7 @@ func TestALargeGroupDoesNotFillTheValidationSet(t *testing.T) {
 	for seed := range uint64(30) {
 		examples := groups(append(slices.Repeat([]int{2}, 25), 50)...)
 
-		if err := splitAtRandom(examples, 0.2, seed); err != nil || countValidation(examples) != 20 {
+		if err := splitExamples(examples, 0.2, seed); err != nil || countValidation(examples) != 20 {
 			t.Errorf("seed %d: %d validation examples, want 20; %v", seed, countValidation(examples), err)
 		}
 	}
@@ -83,8 +83,8 @@ func TestTooFewValidationGroupsAreReported(t *testing.T) {
 		"holds out only 2 groups":     {80, 10, 10},
 		"has 15 of the 20 validation": {80, 15, 1, 1, 1, 1, 1},
 	} {
-		examples := exampleSet(groups(sizes...))
-		report := Report{Split: ValidationSplit{byDate: true}}
+		examples := setOf(groups(sizes...)...)
+		report := Report{ReadReport: ReadReport{Split: ValidationSplit{byDate: true}}}
 		if err := report.Split.holdOut(&examples, ReadSettings{Data: job.Data{ValSetSize: 20, SplitBy: "day"}}); err != nil {
 			t.Fatal(err)
 		}
@@ -98,9 +98,12 @@ func TestTooFewValidationGroupsAreReported(t *testing.T) {
 
 func TestAMirroredScoredPairIsOverlap(t *testing.T) {
 	for typ, want := range map[string]int{schema.TypeRegression: 1, schema.TypeClassification: 0} {
-		examples := exampleSet{{Type: typ, Text: "a", Text2: "b"}, {Type: typ, Text: "b", Text2: "a", Validation: true}}
+		examples := setOf(
+			schema.Example{Type: typ, Text: "a", Text2: "b"},
+			schema.Example{Type: typ, Text: "b", Text2: "a", Validation: true},
+		)
 
-		if got := examples.dropOverlap(false); got != want {
+		if got := must(examples.dropOverlap(t.Context(), false)); got != want {
 			t.Errorf("%s: overlap %d, want %d", typ, got, want)
 		}
 	}

@@ -1,9 +1,12 @@
 package data
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"iter"
 
+	"carillon/data/schema"
 	"carillon/data/swap"
 	"carillon/job"
 )
@@ -19,7 +22,7 @@ type Swapped struct {
 }
 
 // add appends the swapped copies of the training examples. It must be called after the validation split.
-func (s *Swapped) add(examples *exampleSet, keys job.Data) error {
+func (s *Swapped) add(ctx context.Context, examples *exampleSet, keys job.Data) error {
 	if keys.Swap == "" {
 		return nil
 	}
@@ -28,55 +31,85 @@ func (s *Swapped) add(examples *exampleSet, keys job.Data) error {
 	if err != nil {
 		return fmt.Errorf("swap: %w", err)
 	}
-	if err := swap.Check((*examples)[0]); err != nil {
+	first, err := (*examples)[0].load()
+	if err != nil {
+		return err
+	}
+	if err := swap.Check(first); err != nil {
 		return fmt.Errorf("swap: %w", err)
 	}
 
-	copies := s.makeCopies(*examples, lists)
-	s.addCopies(examples, copies, keys.DatasetExactDeduplication)
+	copies, err := s.makeCopies(ctx, *examples, lists)
+	if err != nil {
+		return err
+	}
 	if s.Originals == 0 {
 		return errors.New("swap: no training example has a listed word; expected whole words of the texts")
 	}
-	return nil
+	return s.addCopies(ctx, examples, copies, keys.DatasetExactDeduplication)
 }
 
 // makeCopies returns the swapped copies of the training examples, and updates s.Originals and s.Without.
-func (s *Swapped) makeCopies(examples exampleSet, lists *swap.Lists) (all []swap.Copy) {
-	for _, x := range examples {
-		if x.Validation {
+func (s *Swapped) makeCopies(ctx context.Context, examples exampleSet, lists *swap.Lists) (copies exampleSet, _ error) {
+	for _, o := range examples.origins() {
+		o.swaps = lists
+	}
+
+	counts, err := scan(ctx, examples, "swapping words", nil, func(all iter.Seq[schema.Example]) (counts []int) {
+		for x := range all {
+			counts = append(counts, len(lists.Copies(x)))
+		}
+		return counts
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	for i, e := range examples {
+		if e.Validation {
 			continue
 		}
-		if copies := lists.Copies(x); copies == nil {
+		if counts[i] == 0 {
 			s.Without++
-		} else {
-			s.Originals++
-			all = append(all, copies...)
+			continue
+		}
+
+		s.Originals++
+		e.Continued = false
+		for k := range int32(counts[i]) {
+			e.swapped = k + 1
+			copies = append(copies, e)
 		}
 	}
-	return all
+	return copies, copies.addHashes(ctx)
 }
 
 // addCopies appends the copies to examples. It skips a copy whose input is in the validation set. If dedupe is set, it also
 // skips duplicates.
-func (s *Swapped) addCopies(examples *exampleSet, copies []swap.Copy, dedupe bool) {
-	validation := examples.validationInputs()
-	trained := map[contentHash]bool{}
-	for _, x := range *examples {
-		trained[contentOf(x)] = true
+func (s *Swapped) addCopies(ctx context.Context, examples *exampleSet, copies exampleSet, dedupe bool) error {
+	validation, err := examples.validationInputs(ctx)
+	if err != nil {
+		return err
 	}
 
-	for _, x := range copies {
+	trained := map[contentHash]bool{}
+	for _, e := range *examples {
+		trained[e.content()] = true
+	}
+
+	for _, e := range copies {
 		switch {
-		case validation[inputOf(x.Example)]:
+		case validation[e.input()]:
 			s.Validation++
-		case dedupe && trained[contentOf(x.Example)]:
+		case dedupe && trained[e.content()]:
 			s.Duplicates++
 		default:
 			s.Copies++
-			*examples = append(*examples, x.Example)
-			trained[contentOf(x.Example)] = true
+			*examples = append(*examples, e)
+			trained[e.content()] = true
 		}
 	}
+	return nil
 }
 
 // line returns the report's line about the copies, or "" if no example has a listed word.

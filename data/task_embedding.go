@@ -1,6 +1,7 @@
 package data
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -25,11 +26,11 @@ func init() {
 	})
 }
 
-func prepareAnchors(c *Corpus, settings taskSettings, facts *recipe.Data) error {
+func prepareAnchors(_ context.Context, c *Corpus, settings taskSettings, facts *recipe.Data) error {
 	removed, _ := c.examples.dropUnlabeled(nil)
 	c.report.Unlabeled += removed
 
-	hasFirstLabel := func(x schema.Example) bool { return x.Label != "" && x.Label == c.examples[0].Label }
+	hasFirstLabel := func(x entry) bool { return x.Label != "" && x.Label == c.examples[0].Label }
 	if c.examples.all(hasFirstLabel) {
 		return fmt.Errorf("every example has the label %q: expected two classes or more%s", c.examples[0].Label, c.selectionHint())
 	}
@@ -58,7 +59,7 @@ func (s exampleSet) pairByClass() {
 		}
 
 		key := ring{label: x.Label, validation: x.Validation}
-		hash := contentOf(x).String()
+		hash := x.content().String()
 		if rings[key] == nil {
 			rings[key] = map[string][]int{}
 		}
@@ -73,9 +74,11 @@ func (s exampleSet) pairByClass() {
 
 		for k, hash := range hashes {
 			nextHash := hashes[(k+1)%len(hashes)]
-			next := byHash[nextHash][0]
+			next := s[byHash[nextHash][0]]
+			next.positive = nil
+
 			for _, i := range byHash[hash] {
-				s[i].Positives = []string{s[next].Text}
+				s[i].positive = &next
 			}
 		}
 	}
@@ -92,8 +95,7 @@ func checkNegatives(t *exampleTokenizer, _ map[string]bool) error {
 func encodeAnchor(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
 	documents, targets := x.Documents(t.settings.Input.Unit)
 	if len(documents) == 0 {
-		err := fmt.Errorf("%s: no other text on its side of the validation split has the class %q", x.From, x.Label)
-		return tokenizedExample{outcome: unusable, err: err}, nil
+		return unusableBecause(fmt.Sprintf("no other text on its side of the validation split has the class %q", x.Label)), nil
 	}
 
 	prompts := t.settings.Input.Prompts
@@ -108,13 +110,13 @@ func encodeAnchor(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExamp
 }
 
 // promptWarnings warns if the recipe sets query or document prompts, but the data has no retrieval records to use them.
-func promptWarnings(t *exampleTokenizer, examples []schema.Example) []string {
+func promptWarnings(_ context.Context, t *exampleTokenizer, examples exampleSet) ([]string, error) {
 	prompts := t.settings.CustomPrompts()
 	onlyForRetrieval := prompts.Default == "" && prompts.Query+prompts.Document != ""
-	hasQueries := slices.ContainsFunc(examples, func(x schema.Example) bool { return x.Type == schema.TypeRetrieval })
-	if !onlyForRetrieval || hasQueries {
-		return nil
+	if !onlyForRetrieval || examples.hasType(schema.TypeRetrieval) {
+		return nil, nil
 	}
 
-	return []string{"the records have no queries or documents, so they are trained without prompts; set default_prompt_name to use one"}
+	const warning = "the records have no queries or documents, so they are trained without prompts; set default_prompt_name to use one"
+	return []string{warning}, nil
 }

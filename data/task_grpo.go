@@ -1,9 +1,11 @@
 package data
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"iter"
+	"strings"
 
 	"carillon/data/chat"
 	"carillon/data/schema"
@@ -29,19 +31,23 @@ func init() {
 
 // graderWarnings grades the data's reference answers as if the model had written them. It warns if a grader does not
 // give them the full score, or would give it to a wrong answer.
-func graderWarnings(t *exampleTokenizer, examples []schema.Example) (all []string) {
-	graded := make([]grader.Record, len(examples))
-	for i, x := range examples {
-		graded[i] = grader.Record{From: x.From, Columns: []byte(x.GraderColumns)}
-	}
+func graderWarnings(ctx context.Context, t *exampleTokenizer, examples exampleSet) ([]string, error) {
+	graders := t.settings.Graders
 
-	for _, g := range t.settings.Graders {
-		// SelfTest fails if the grader's regular expression or a reference answer is invalid. Both were validated when
-		// they were read, so the error is ignored.
-		warnings, _ := grader.SelfTest(g, graded)
-		all = append(all, warnings...)
-	}
-	return all
+	return scan(ctx, examples, "testing the graders", graders, func(all iter.Seq[schema.Example]) (warnings []string) {
+		var graded []grader.Record
+		for x := range all {
+			graded = append(graded, grader.Record{From: strings.Clone(x.From), Columns: []byte(x.GraderColumns)})
+		}
+
+		for _, g := range graders {
+			// SelfTest fails if the grader's regular expression or a reference answer is invalid. Both were validated when
+			// they were read, so the error is ignored.
+			found, _ := grader.SelfTest(g, graded)
+			warnings = append(warnings, found...)
+		}
+		return warnings
+	})
 }
 
 func encodePrompt(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
@@ -68,9 +74,9 @@ func (t *exampleTokenizer) promptTokens(x schema.Example) ([]int32, error) {
 	return t.chat.Prompt(conversation)
 }
 
-// AnswerDelimiters returns the stop tokens for generating answers to the examples, and the reasoning tags, such as <think>.
-func AnswerDelimiters(examples []schema.Example, format job.InputFormat, tok *tokenizer.Tokenizer) ([]int32, job.ReasoningTags, error) {
-	if !slices.ContainsFunc(examples, isChat) {
+// AnswerDelimiters returns the stop tokens for generating answers to prompts or to conversations, and the reasoning tags, such as <think>.
+func AnswerDelimiters(chats bool, format job.InputFormat, tok *tokenizer.Tokenizer) ([]int32, job.ReasoningTags, error) {
+	if !chats {
 		return tok.StopTokens(), job.ReasoningTags{}, nil
 	}
 

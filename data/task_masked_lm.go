@@ -110,7 +110,7 @@ func maskForEvaluation(t *exampleTokenizer, row shard.Example) shard.Example {
 // previewMasked masks row i exactly as training will, and shows the original text as the target.
 func previewMasked(t *Tokenized, i int, p *PreviewRow) {
 	original := p.Tokens
-	p.Example = masked(p.Example, t.settings.MLMProbability, t.tok, t.maskKey(i))
+	p.Example = masked(p.Example, t.settings.MLMProbability, t.tok, t.maskKey(i, original))
 	isMasked := func(at int) bool { return p.Labels[at] != shard.Ignore }
 	p.Segments = segmentsOf(t.tok, p.Example, isMasked)
 	p.Target = spansOf(t.tok, original, isMasked)
@@ -119,21 +119,21 @@ func previewMasked(t *Tokenized, i int, p *PreviewRow) {
 // maskKey returns the RNG key from which the masks of row i are drawn. A validation row always gets the same masks. A
 // training row's key depends on its position in the shuffled training order, and so changes each time the row is sampled.
 // maskKey returns the key for the first time.
-func (t *Tokenized) maskKey(i int) rng.Key {
-	row := t.rows[i]
+func (t *Tokenized) maskKey(i int, tokens []int32) rng.Key {
+	row := t.outlines[i]
 	if row.Validation {
-		return shard.ValidationMaskKey(row.Tokens)
+		return shard.ValidationMaskKey(tokens)
 	}
 
 	indexInPool := 0
-	for _, other := range t.rows[:i] {
+	for _, other := range t.outlines[:i] {
 		if !other.Validation && other.Pool == row.Pool {
 			indexInPool++
 		}
 	}
 
 	if t.pools != nil {
-		return shard.MaskKey(t.seed, shard.FirstPositionIn(t.seed, t.pools, row.Pool, indexInPool))
+		return shard.MaskKey(t.seed, shard.FirstPositionIn(t.seed, t.pools, int(row.Pool), indexInPool))
 	}
 	return shard.MaskKey(t.seed, shard.FirstPosition(t.seed, uint64(indexInPool), uint64(t.Report.Train)))
 }

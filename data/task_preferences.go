@@ -2,6 +2,7 @@ package data
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -26,7 +27,7 @@ func init() {
 // answer. If x is a conversation, turn holds its tokens, with only that answer marked as trained.
 type rowEncoder func(t *exampleTokenizer, x schema.Example, turn chat.Row) (shard.Row, error)
 
-func pairEncoder(rowOf rowEncoder, prepare func(*Corpus, taskSettings, *recipe.Data) error) encoder {
+func pairEncoder(rowOf rowEncoder, prepare preparer) encoder {
 	return encoder{
 		types:   []string{schema.TypePreference},
 		prepare: prepare,
@@ -50,8 +51,6 @@ func countChosen(r *Report, x schema.Example, tokenized tokenizedExample) {
 	chosen.rows = pair.Rows(r.Task)[:1]
 	countCausal(r, x, chosen)
 }
-
-var errEqualAnswers = errors.New("the chosen and the rejected answer are equal")
 
 func (rowOf rowEncoder) encodePair(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
 	var g shard.Group
@@ -79,7 +78,7 @@ func (rowOf rowEncoder) encodePair(t *exampleTokenizer, x schema.Example, _ bool
 	}
 
 	if len(g.Rows) == 2 && slices.Equal(g.Rows[0].Tokens, g.Rows[1].Tokens) {
-		return tokenizedExample{outcome: unusable, err: fmt.Errorf("%s: %w", x.From, errEqualAnswers)}, nil
+		return unusableBecause("the chosen and the rejected answer are equal"), nil
 	}
 
 	g.Rows[0].Target = 1
@@ -168,7 +167,7 @@ func scoredRow(t *exampleTokenizer, x schema.Example, turn chat.Row) (shard.Row,
 
 // prepareReward sets the columns that a reward model reads at inference: the prompt column and "answer". A language model's
 // predictions have these columns, so the reward model can score them directly.
-func prepareReward(c *Corpus, settings taskSettings, facts *recipe.Data) error {
+func prepareReward(_ context.Context, c *Corpus, settings taskSettings, facts *recipe.Data) error {
 	f := &facts.Format
 	if f.ColumnTemplate() != "" {
 		return fmt.Errorf("template: %q; task_type %s reads its prompt from one column", f.ColumnTemplate(), settings.TaskType)
@@ -179,7 +178,12 @@ func prepareReward(c *Corpus, settings taskSettings, facts *recipe.Data) error {
 		return nil
 	}
 
-	if _, isText := c.examples[0].Record.Fields[f.Text].(string); !isText {
+	first, err := c.examples[0].load()
+	if err != nil {
+		return err
+	}
+
+	if _, isText := first.Record.Fields[f.Text].(string); !isText {
 		f.Text = "prompt"
 	}
 	f.Text2 = "answer"

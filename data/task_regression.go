@@ -87,7 +87,7 @@ func (s exampleSet) meanOfTargets(f func(y float64) float64) float64 {
 			sum += float64(f(float64(float32(x.Value))))
 		}
 	}
-	return sum / float64(max(1, len(s)-countValidation(s)))
+	return sum / float64(max(1, len(s)-s.countValidation()))
 }
 
 // needsBias reports whether the targets lie so close together, far from 0, that a head without a bias can hardly

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 )
@@ -19,7 +18,7 @@ func TestTargetScale(t *testing.T) {
 		{1000, 7000, false, job.Scale{Std: 5000}},
 		{5, 5, true, job.Scale{Mean: 5, Std: 1}},
 	} {
-		c := Corpus{examples: []schema.Example{{Value: tt.a}, {Value: 1e9, Validation: true}, {Value: tt.b}}}
+		c := Corpus{examples: exampleSet{{Value: tt.a}, {Value: 1e9, Validation: true}, {Value: tt.b}}}
 		if got := c.TargetScale(tt.hasBias); got != tt.want {
 			t.Errorf("%+v: the scale is %+v", tt, got)
 		}

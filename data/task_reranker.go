@@ -2,6 +2,7 @@ package data
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 
 	"carillon/data/schema"
@@ -23,9 +24,9 @@ func init() {
 	})
 }
 
-func prepareCandidates(c *Corpus, settings taskSettings, facts *recipe.Data) error {
-	trainsNoNegative := func(x schema.Example) bool {
-		return x.Validation || (x.Type == schema.TypeRetrieval && x.Negatives == nil)
+func prepareCandidates(_ context.Context, c *Corpus, settings taskSettings, facts *recipe.Data) error {
+	trainsNoNegative := func(x entry) bool {
+		return x.Validation || (x.Type == schema.TypeRetrieval && !x.HasNegatives)
 	}
 	if c.examples.all(trainsNoNegative) {
 		return fmt.Errorf("task_type %s needs negatives, and no training record has one: add a column negative, or set "+

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
@@ -23,7 +24,7 @@ func init() {
 }
 
 // prepareClasses finds the classes, and counts their examples.
-func prepareClasses(c *Corpus, settings taskSettings, facts *recipe.Data) error {
+func prepareClasses(_ context.Context, c *Corpus, settings taskSettings, facts *recipe.Data) error {
 	removed, inDoubt := c.examples.dropUnlabeled(settings.Labels)
 	removedReplayed, _ := c.replayed.dropUnlabeled(settings.Labels)
 	c.report.Unlabeled += removed + removedReplayed
@@ -33,12 +34,12 @@ func prepareClasses(c *Corpus, settings taskSettings, facts *recipe.Data) error 
 	c.replayed.nameClasses(settings.Labels)
 
 	counts := c.replayedClasses(settings.Data)
-	firstInValidation := map[string]string{} // file and line, by label
-	for _, x := range c.examples {
-		if !x.Validation {
-			counts[x.Label]++
-		} else if firstInValidation[x.Label] == "" {
-			firstInValidation[x.Label] = x.From
+	firstInValidation := map[string]entry{} // by label
+	for _, e := range c.examples {
+		if !e.Validation {
+			counts[e.Label]++
+		} else if _, isKnown := firstInValidation[e.Label]; !isKnown {
+			firstInValidation[e.Label] = e
 		}
 	}
 
@@ -48,7 +49,7 @@ func prepareClasses(c *Corpus, settings taskSettings, facts *recipe.Data) error 
 		}
 		if settings.NumFolds <= 0 {
 			return fmt.Errorf("%s: label %q is only in the validation data; the training examples have %s",
-				firstInValidation[label], label, quoteNames(sortedLabels(counts)))
+				firstInValidation[label].from(), label, quoteNames(sortedLabels(counts)))
 		}
 
 		// In cross-validation, all examples of a rare class may end up in the validation fold, so this is no error. Keep

@@ -1,6 +1,8 @@
 package data
 
 import (
+	"context"
+
 	"carillon/data/schema"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
@@ -10,7 +12,7 @@ import (
 func init() {
 	addEncoder(tasks.Similarity, encoder{
 		types: []string{schema.TypeRegression},
-		prepare: func(c *Corpus, s taskSettings, facts *recipe.Data) error {
+		prepare: func(_ context.Context, c *Corpus, s taskSettings, facts *recipe.Data) error {
 			return prepareScores(c, s, facts, lowestCosine)
 		},
 		encode:   encodeAnchor,
@@ -26,7 +28,7 @@ const lowestCosine = -1
 func (c *Corpus) HasScoredPairs() bool {
 	const highestScore = 100 // a percentage; larger numbers are amounts, such as prices
 
-	return c.examples.all(func(x schema.Example) bool {
-		return x.Type == schema.TypeRegression && x.Text2 != "" && x.Value >= lowestCosine && x.Value <= highestScore
+	return c.examples.all(func(x entry) bool {
+		return x.Type == schema.TypeRegression && x.IsPair && x.Value >= lowestCosine && x.Value <= highestScore
 	})
 }

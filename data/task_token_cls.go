@@ -2,6 +2,8 @@ package data
 
 import (
 	"cmp"
+	"context"
+	"iter"
 	"regexp"
 	"slices"
 	"strings"
@@ -28,28 +30,31 @@ func init() {
 
 // prepareTags finds the labels. Unless the recipe lists them, it adds those that only pre-tokens need: if every date in the data is
 // one word, such as 14/03/2021, the data has no I-DATE.
-func prepareTags(c *Corpus, settings taskSettings, facts *recipe.Data) error {
-	if err := prepareLabelLists(c, settings, facts); err != nil {
+func prepareTags(ctx context.Context, c *Corpus, settings taskSettings, facts *recipe.Data) error {
+	if err := prepareLabelLists(ctx, c, settings, facts); err != nil {
 		return err
 	}
 	if len(settings.Labels) > 0 {
 		return nil
 	}
 
-	added := map[string]bool{}
-	for x := range c.withReplayed {
-		for i, preTokens := range schema.PreTokenize(x.Words) {
-			if len(preTokens) == 1 {
-				continue
-			}
-			if inside := metrics.InsideTag(x.Labels[i], facts.Labels); !slices.Contains(facts.Labels, inside) {
-				added[inside] = true
+	added, err := scan(ctx, c.withReplayed(), "splitting the words", facts.Labels, func(examples iter.Seq[schema.Example]) []string {
+		added := map[string]bool{}
+		for x := range examples {
+			for i, preTokens := range schema.PreTokenize(x.Words) {
+				if len(preTokens) == 1 {
+					continue
+				}
+				if inside := metrics.InsideTag(x.Labels[i], facts.Labels); !slices.Contains(facts.Labels, inside) {
+					added[inside] = true
+				}
 			}
 		}
-	}
+		return sortedLabels(added)
+	})
 
-	facts.Labels = append(facts.Labels, sortedLabels(added)...)
-	return nil
+	facts.Labels = append(facts.Labels, added...)
+	return err
 }
 
 func encodeWords(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {

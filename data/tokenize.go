@@ -1,62 +1,14 @@
 package data
 
 import (
-	"cmp"
-	"context"
-	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 
 	"carillon/data/chat"
 	"carillon/data/schema"
-	"carillon/internal/parallel"
 	"carillon/internal/tokenizer"
 	"carillon/shard"
 )
-
-// errEmpty means that no training example is left.
-var errEmpty = errors.New("no training example is left")
-
-// tokenizeRows returns the rows of the shard and the completed report. limit is the base model's maximum number of
-// tokens, or 0 if unknown.
-func (c *Corpus) tokenizeRows(
-	ctx context.Context, settings rowSettings, tok *tokenizer.Tokenizer, limit int, env Env,
-) ([]shardRow, Report, error) {
-	t, err := newExampleTokenizer(settings.tokenSettings, tok, limit, c.examples)
-	if err != nil {
-		return nil, c.report, err
-	}
-
-	b := newRowBuilder(settings, c.report)
-	unknown := t.newUnknownTokens()
-	err = t.tokenizeAll(ctx, c.examples, env, func(x schema.Example, tokenized tokenizedExample) error {
-		b.add(x, tokenized)
-		unknown.add(x, tokenized)
-		return b.tokens.Err()
-	})
-	if err != nil {
-		return nil, c.report, err
-	}
-
-	rows, report := b.finish()
-	report.ContextLength = limit
-	report.ModelWarnings = slices.Concat(
-		report.ModelWarnings,
-		unknown.warnings(),
-		t.layoutWarnings(c.examples),
-		templateWarnings(report),
-		t.callWarnings(c.examples),
-	)
-	if t.encoder.warnings != nil {
-		report.ModelWarnings = append(report.ModelWarnings, t.encoder.warnings(t, c.examples)...)
-	}
-
-	if report.Train == 0 {
-		return nil, report, fmt.Errorf("%w: %s", errEmpty, report.whyEmpty())
-	}
-	return rows, report, b.tokens.Err()
-}
 
 // exampleTokenizer turns examples into tokens and labels. It is safe for concurrent use.
 type exampleTokenizer struct {
@@ -75,7 +27,7 @@ type tokenizedExample struct {
 	rows           []shard.Example // empty if the example is dropped or unusable
 	plainText      bool            // rows[0] is an unlabeled text of any length, which the caller must cut into rows
 	outcome        outcome
-	err            error  // why the example is unusable
+	whyUnusable    string
 	fullLen        int    // length before truncation
 	mismatch       string // how the prompt differs between training and inference, or ""
 	emptyReasoning bool   // the example trains the model to write an empty reasoning block
@@ -107,7 +59,7 @@ const (
 
 // newExampleTokenizer checks that model and settings fit the examples, so that errors
 // come before hours of tokenizing.
-func newExampleTokenizer(s tokenSettings, tok *tokenizer.Tokenizer, limit int, examples []schema.Example) (*exampleTokenizer, error) {
+func newExampleTokenizer(s tokenSettings, tok *tokenizer.Tokenizer, limit int, examples exampleSet) (*exampleTokenizer, error) {
 	if err := s.TaskType.Check(); err != nil {
 		return nil, err
 	}
@@ -137,7 +89,7 @@ func newExampleTokenizer(s tokenSettings, tok *tokenizer.Tokenizer, limit int, e
 		return nil, err
 	}
 
-	if slices.ContainsFunc(examples, isChat) {
+	if examples.hasChats() {
 		var err error
 		if t.chat, err = chat.OpenFormat(s.format(), tok); err != nil {
 			return nil, err
@@ -167,49 +119,6 @@ func (t *exampleTokenizer) check(types map[string]bool, limit int) error {
 		return fmt.Errorf("sequence_len %d exceeds the %d tokens that the base model supports", n, limit)
 	}
 	return nil
-}
-
-// tokenizeAll tokenizes the examples in parallel batches, and passes each result to the callback, in the order of the
-// examples. If several examples fail, it returns the error of the first.
-func (t *exampleTokenizer) tokenizeAll(
-	ctx context.Context, examples []schema.Example, env Env, use func(schema.Example, tokenizedExample) error,
-) error {
-	for from := 0; from < len(examples); {
-		orQuiet(env).Progress("tokenizing", from, len(examples))
-
-		out := make([]tokenizedExample, batchSize(examples[from:]))
-		err := parallel.Each(len(out), runtime.GOMAXPROCS(0), func(i int) (err error) {
-			isContinuation := from+i > 0 && examples[from+i-1].Continued
-			out[i], err = t.tokenize(examples[from+i], isContinuation)
-			return err
-		})
-		if err := cmp.Or(ctx.Err(), t.tok.Err(), err); err != nil {
-			return err
-		}
-
-		for i, tokenized := range out {
-			if err := use(examples[from+i], tokenized); err != nil {
-				return err
-			}
-		}
-		from += len(out)
-	}
-	return nil
-}
-
-// batchSize returns how many of the leading examples form the next batch of tokenizeAll.
-func batchSize(examples []schema.Example) (n int) {
-	const (
-		maxExamples = 512
-		maxBytes    = 64 << 20
-	)
-
-	size := 0
-	for n < len(examples) && n < maxExamples && size < maxBytes {
-		size += len(examples[n].Text)
-		n++
-	}
-	return n
 }
 
 // tokenize tokenizes one example. isContinuation is set if x is a chunk of text that continues the previous example.
@@ -247,9 +156,12 @@ func (t *exampleTokenizer) checkLength(x schema.Example, n, maxLen int, key stri
 // skipOrFail handles an example that cannot be used. With on_bad_row: skip it returns a result with the outcome unusable,
 // and otherwise an error.
 func (t *exampleTokenizer) skipOrFail(x schema.Example, why error) (tokenizedExample, error) {
-	err := fmt.Errorf("%s: %w", x.From, why)
 	if !t.settings.skipBadRows {
-		return tokenizedExample{}, err
+		return tokenizedExample{}, fmt.Errorf("%s: %w", x.From, why)
 	}
-	return tokenizedExample{outcome: unusable, err: err}, nil
+	return unusableBecause(why.Error()), nil
+}
+
+func unusableBecause(why string) tokenizedExample {
+	return tokenizedExample{outcome: unusable, whyUnusable: why}
 }

@@ -3,7 +3,6 @@ package data
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 
 	"carillon/data/schema"
@@ -65,13 +64,24 @@ func (m Evaluated) settings() tokenSettings {
 // m.Input.MaxLength, or to the context length if that is unset. Plain texts are split into several rows instead.
 func TokenizeEach(ctx context.Context, examples []schema.Example, m Evaluated) ([]Tokens, error) {
 	settings := m.settings()
-	t, err := newExampleTokenizer(settings, m.Tokenizer, m.ContextLength, examples)
+
+	entries := make(exampleSet, len(examples))
+	for i, x := range examples {
+		entries[i] = newEntry(x)
+	}
+
+	t, err := newExampleTokenizer(settings, m.Tokenizer, m.ContextLength, entries)
 	if err != nil {
 		return nil, err
 	}
 
+	tokenize := func(i int) (tokenizedExample, error) {
+		tokenized, err := t.tokenize(examples[i], i > 0 && examples[i-1].Continued)
+		return tokenized, cmp.Or(t.tok.Err(), err)
+	}
+
 	all := make([]Tokens, 0, len(examples))
-	err = t.tokenizeAll(ctx, examples, nil, func(_ schema.Example, tokenized tokenizedExample) error {
+	err = inParallel(ctx, len(examples), tokenize, func(_ int, tokenized tokenizedExample) error {
 		x := tokenized.forEvaluation(m.rowLength(), settings.SequenceLen)
 		if m.Task.HasGroups() && tokenized.outcome == dropped {
 			x.LeftOut = fmt.Sprintf("longer than %d tokens", settings.SequenceLen)
@@ -96,7 +106,7 @@ func (x tokenizedExample) forEvaluation(rowLength, limit int) Tokens {
 		return Tokens{LeftOut: fmt.Sprintf("the answer begins after the first %d tokens", limit)}
 	}
 	if x.outcome == unusable {
-		return Tokens{LeftOut: errors.Unwrap(x.err).Error()}
+		return Tokens{LeftOut: x.whyUnusable}
 	}
 
 	t := Tokens{Cut: x.outcome == truncated || x.rowsTruncated+x.rowsDropped > 0}

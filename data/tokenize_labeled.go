@@ -2,8 +2,8 @@ package data
 
 import (
 	"cmp"
+	"context"
 	"fmt"
-	"slices"
 
 	"carillon/data/schema"
 	"carillon/internal/tokenizer"
@@ -27,7 +27,7 @@ func (t *exampleTokenizer) tokenizeLabeled(x schema.Example, labels []int32) (to
 		return out, nil
 	}
 	if input.isBlank {
-		return tokenizedExample{outcome: unusable, err: fmt.Errorf("%s: the text has no token", x.From)}, nil
+		return unusableBecause("the text has no token"), nil
 	}
 
 	out.rows = []shard.Example{{Tokens: input.tokens, Starts: input.starts, Labels: labels}}
@@ -201,15 +201,15 @@ func (t *exampleTokenizer) aroundPair() specialTokens {
 // pairWarnings warns if the tokenizer puts no separator between the two texts of a pair. A reranker gets a separator
 // automatically, but a classifier does not: its adapter is exported without a tokenizer, so other programs would not know
 // that they must insert one.
-func pairWarnings(t *exampleTokenizer, examples []schema.Example) []string {
+func pairWarnings(_ context.Context, t *exampleTokenizer, examples exampleSet) ([]string, error) {
 	isJoined := t.settings.Input.Embeddings == 0 && t.tok.JoinsPairs()
-	if !isJoined || !slices.ContainsFunc(examples, func(x schema.Example) bool { return x.Text2 != "" }) {
-		return nil
+	if !isJoined || !examples.hasPairs() {
+		return nil, nil
 	}
 
 	warning := "the tokenizer puts no token between the two texts of a pair; to separate them, set the dataset's template"
 	if columns := t.settings.Input.Columns(); len(columns) == 2 {
 		warning += fmt.Sprintf(", such as %q", job.TemplateFor(columns))
 	}
-	return []string{warning}
+	return []string{warning}, nil
 }

@@ -144,11 +144,12 @@ func TestMaskedLMErrors(t *testing.T) {
 // evaluation.
 func TestPreviewMasksLikeBatches(t *testing.T) {
 	tok := fixture(t, "bert-uncased")
-	r := &Corpus{}
+	var texts []schema.Example
 	for _, words := range []string{"the of a in", "of a in the and to", "a in the of", "in the of a and", "and the of a"} {
-		r.examples = append(r.examples, text(words))
+		texts = append(texts, text(words))
 	}
-	r.examples[4].Validation = true
+	texts[4].Validation = true
+	r := corpusOf(texts...)
 
 	spec, err := resolve(r, job.Spec{
 		Tokenization: job.Tokenization{SequenceLen: 8},
@@ -160,11 +161,11 @@ func TestPreviewMasksLikeBatches(t *testing.T) {
 	}
 
 	path := filepath.Join(t.TempDir(), "x.shard")
-	tokenized, err := r.Tokenize(t.Context(), spec, Model{Tokenizer: tok, VocabSize: tok.VocabSize() + 100}, nil)
+	tokenized, err := r.Tokenize(t.Context(), spec, Model{Tokenizer: tok, VocabSize: tok.VocabSize() + 100})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := tokenized.Write(path); err != nil {
+	if _, err := tokenized.Write(t.Context(), path); err != nil {
 		t.Fatal(err)
 	}
 
@@ -178,7 +179,7 @@ func TestPreviewMasksLikeBatches(t *testing.T) {
 		t.Errorf("the mask token is %d, random ones are below %d; want %d and %d", s.Info().Blank, s.Vocab(), mask, tok.VocabSize())
 	}
 
-	rows := tokenized.Preview(5)
+	rows := must(tokenized.Preview(t.Context(), 5))
 	if len(rows) != 5 {
 		t.Fatalf("%d rows", len(rows))
 	}
@@ -187,7 +188,7 @@ func TestPreviewMasksLikeBatches(t *testing.T) {
 		// A batch has one row, so the step equals the row's position in the training order.
 		var b shard.Batch
 		if row.Validation {
-			s.EvalBatch(&b, shard.Sampler(spec.SamplerConfig()), 0)
+			s.EvalBatch(&b, shard.Sampler(spec.SamplerConfig()), 0, 0)
 		} else {
 			s.Batch(&b, shard.Sampler(spec.SamplerConfig()), shard.FirstPosition(5, uint64(i), 4), 0)
 		}
@@ -195,7 +196,7 @@ func TestPreviewMasksLikeBatches(t *testing.T) {
 		if n := len(row.Tokens); !slices.Equal(row.Tokens, b.Tokens[:n]) || !slices.Equal(row.Labels, b.Labels[:n]) {
 			t.Errorf("row %d: tokens %v, labels %v; the batch has %v, %v", i, row.Tokens, row.Labels, b.Tokens[:n], b.Labels[:n])
 		}
-		if row.TrainedTokens() == 0 || textOf(row.Target) != "[CLS]"+r.examples[i].Text+"[SEP]" {
+		if row.TrainedTokens() == 0 || textOf(row.Target) != "[CLS]"+texts[i].Text+"[SEP]" {
 			t.Errorf("row %d: %d tokens are masked of %q", i, row.TrainedTokens(), textOf(row.Target))
 		}
 	}

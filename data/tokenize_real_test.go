@@ -65,7 +65,7 @@ func TestRowsOfRealTokenizers(t *testing.T) {
 		},
 	} {
 		tok := fixture(t, tt.tokenizer)
-		r := &Corpus{examples: append(tt.examples, otherClass(tt.examples)...)}
+		r := corpusOf(append(tt.examples, otherClass(tt.examples)...)...)
 		spec, err := resolve(r, job.Spec{Tokenization: job.Tokenization{SequenceLen: 16}}, false)
 		if err != nil {
 			t.Fatal(err)

@@ -56,8 +56,8 @@ func show(tok *tokenizer.Tokenizer, x shard.Example) string {
 
 // rowsOf returns the rows and the report of a corpus, for a model of limit tokens.
 func rowsOf(t *testing.T, c *Corpus, spec job.Spec, tok *tokenizer.Tokenizer, limit int) ([]shard.Example, Report, error) {
-	rows, report, err := c.tokenizeRows(t.Context(), rowSettingsOf(spec), tok, limit, nil)
-	return examplesOf(rows), report, err
+	rows, report, err := c.tokenizeRows(t.Context(), rowSettingsOf(spec), tok, limit)
+	return allRows(t, rows), report, err
 }
 
 // prepare returns the rows and the report of a recipe.
@@ -77,7 +77,7 @@ func prepare(t *testing.T, tok *tokenizer.Tokenizer, spec job.Spec) ([]shard.Exa
 // leaves open.
 func tokenize(t *testing.T, tok *tokenizer.Tokenizer, spec job.Spec, examples ...schema.Example) ([]shard.Example, Report, error) {
 	t.Helper()
-	r := &Corpus{examples: examples}
+	r := corpusOf(examples...)
 	spec, err := resolve(r, spec, spec.TaskType == tasks.Seq2SeqLM)
 	if err != nil {
 		t.Fatal(err)
@@ -173,7 +173,7 @@ func TestTokenize(t *testing.T) {
 		{
 			"packs", []schema.Example{completion("a", "bcd"), text("efg"), completion("", "h"), asValidation(completion("i", "j"))},
 			job.Spec{Tokenization: job.Tokenization{SequenceLen: 8, SamplePacking: true}},
-			[]string{"[a]bcd<end>|[h]<end>", "efg<end>", "[i]j<end> held out"},
+			[]string{"[i]j<end> held out", "[a]bcd<end>|[h]<end>", "efg<end>"},
 			Report{
 				Train: 2, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 11, LongestAnswer: 4, TrainedTokens: 10,
 				ValidationTokens: 3, Longest: 5, P50: 4, P95: 5,
@@ -238,7 +238,7 @@ func TestTokenizeRefuses(t *testing.T) {
 			Tokenization: job.Tokenization{SequenceLen: 4},
 		}, 0, "1 unusable"},
 	} {
-		r := &Corpus{examples: []schema.Example{tt.x}}
+		r := corpusOf(tt.x)
 		spec, err := resolve(r, tt.spec, false)
 		if err != nil {
 			t.Fatal(err)
@@ -248,7 +248,8 @@ func TestTokenizeRefuses(t *testing.T) {
 		}
 	}
 
-	r := &Corpus{examples: []schema.Example{asValidation(one)}, report: Report{Overlap: 3, OverlapDropped: true}}
+	r := corpusOf(asValidation(one))
+	r.report = ReadReport{Overlap: 3, OverlapDropped: true}
 	spec := job.Spec{
 		Tokenization: job.Tokenization{SequenceLen: 16},
 		Objective:    job.Objective{TaskType: tasks.CausalLM},

@@ -15,26 +15,33 @@ import (
 // callAsText matches a tool call in the text of an answer, as Hermes, Glaive and xLAM write it.
 var callAsText = regexp.MustCompile(`<(tool_call|functioncall)>\s*\{|^\s*\[?\s*\{\s*"name":\s*"[^"]*",\s*"arguments":`)
 
-// callWarnings warns of tool calls in the data that a server could not parse from the trained model's output.
-func (t *exampleTokenizer) callWarnings(examples []schema.Example) (warnings []string) {
-	count := 0
-	first := ""
-	for _, x := range examples {
-		if hasCallAsText(x) {
-			count++
-			first = cmp.Or(first, x.From)
-		}
-	}
+// toolCalls finds the tool calls in the data that a server could not parse from the trained model's output.
+type toolCalls struct {
+	asText      int                // examples with a call in the text of an answer
+	firstAsText string             // file and line
+	withTools   *chat.Conversation // the first conversation that has tools
+}
 
-	if count > 0 {
+func (c *toolCalls) add(x schema.Example) {
+	if hasCallAsText(x) {
+		c.asText++
+		c.firstAsText = cmp.Or(c.firstAsText, x.From)
+	}
+	if c.withTools == nil && isChat(x) && x.Tools != nil {
+		c.withTools = &chat.Conversation{Messages: x.Messages, Tools: x.Tools}
+	}
+}
+
+// warnings returns a warning for each kind of such calls. template may be nil if no example is a conversation.
+func (c *toolCalls) warnings(template *chat.Template) (warnings []string) {
+	if c.asText > 0 {
 		warnings = append(warnings, fmt.Sprintf("in %s (first: %s), a tool call is trained as text, not in the syntax of a chat template; "+
 			"to get calls from a server, write messages with tool_calls, and list the tools only in the field tools",
-			plural(count, "example"), first))
+			plural(c.asText, "example"), c.firstAsText))
 	}
 
-	if i := slices.IndexFunc(examples, func(x schema.Example) bool { return isChat(x) && x.Tools != nil }); i >= 0 {
-		_, err := t.chat.CallFormat(chat.Conversation{Messages: examples[i].Messages, Tools: examples[i].Tools})
-		if errors.Is(err, chat.ErrCallsNotJSON) {
+	if c.withTools != nil {
+		if _, err := template.CallFormat(*c.withTools); errors.Is(err, chat.ErrCallsNotJSON) {
 			warnings = append(warnings, err.Error()+": judge the model by its loss, and serve it with a program that knows its syntax")
 		}
 	}

@@ -21,7 +21,7 @@ func TestAToolCallIsReadWholeOrRefused(t *testing.T) {
 
 		got := fmt.Sprint(err)
 		if err == nil {
-			got = string(job.Canonical(c.Examples()[0].Messages[1].ToolCalls()))
+			got = string(job.Canonical(whole(c.examples)[0].Messages[1].ToolCalls()))
 		}
 		if !strings.Contains(got, want) {
 			t.Errorf("%s: %s; want %s", fields, got, want)

@@ -49,13 +49,13 @@ func TestUnknownTokensGetAWarning(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		c := &Corpus{examples: append(slices.Repeat([]schema.Example{tt.usual}, 19), tt.odd)}
+		c := corpusOf(append(slices.Repeat([]schema.Example{tt.usual}, 19), tt.odd)...)
 		spec := job.Spec{
 			Tokenization: job.Tokenization{SequenceLen: 128},
 			Objective:    job.Objective{TaskType: tt.task, Labels: []string{"a"}},
 		}
 
-		_, r, err := c.tokenizeRows(t.Context(), rowSettingsOf(spec), tok, 0, nil)
+		_, r, err := c.tokenizeRows(t.Context(), rowSettingsOf(spec), tok, 0)
 		if got := strings.Join(r.ModelWarnings, "\n"); err != nil || (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
 			t.Errorf("%s, %+v: %q, %v; want %q", tt.tokenizer, tt.odd, got, err, tt.want)
 		}

@@ -1,14 +1,12 @@
 package data
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"carillon/data/guess"
-	"carillon/data/schema"
 	"carillon/metrics"
 )
 
@@ -50,9 +48,9 @@ func (v *ValidationSplit) holdOut(examples *exampleSet, settings ReadSettings) e
 // heldOutSizes returns the number of validation examples per split key, in ascending order.
 func heldOutSizes(examples exampleSet) []int {
 	sizes := map[string]int{}
-	for _, x := range examples {
-		if x.Validation {
-			sizes[cmp.Or(x.SplitKey, x.From)]++
+	for _, e := range examples {
+		if e.Validation {
+			sizes[e.SplitKey]++
 		}
 	}
 	return slices.Sorted(maps.Values(sizes))
@@ -87,15 +85,20 @@ func (v *ValidationSplit) split(examples exampleSet, size float64, seed uint64) 
 	return splitAtRandom(examples, size, seed)
 }
 
-// canHoldOut tries the split on a copy of the examples, and reports whether it gives a usable validation set. Related
-// examples are held out together, so the set may turn out much larger than size asks for. A set with more than a third of
-// the data counts as unusable, unless the user has chosen the grouping with split_by.
+// canHoldOut tries the split, and reports whether it gives a usable validation set. Related examples are held out together, so the
+// set may turn out much larger than size asks for. A set with more than a third of the data counts as unusable, unless the user has
+// chosen the grouping with split_by. The examples must all be for training, and remain so.
 func (v *ValidationSplit) canHoldOut(examples exampleSet, size float64, settings ReadSettings) bool {
-	attempt := slices.Clone(examples)
-	if v.split(attempt, size, settings.Seed) != nil {
+	defer func() {
+		for i := range examples {
+			examples[i].Validation = false
+		}
+	}()
+
+	if v.split(examples, size, settings.Seed) != nil {
 		return false
 	}
-	return settings.SplitBy != "" || 3*countValidation(attempt) <= len(attempt)
+	return settings.SplitBy != "" || 3*examples.countValidation() <= len(examples)
 }
 
 // describe sets v.AtRandom and v.How after a split. column is the value of split_by.
@@ -108,8 +111,8 @@ func (v *ValidationSplit) describe(examples exampleSet, column string) {
 		return
 	}
 
-	if validation := examples.where(func(x schema.Example) bool { return x.Validation }); len(validation) > 0 {
-		first := slices.MinFunc(validation, func(a, b schema.Example) int { return strings.Compare(a.SplitKey, b.SplitKey) })
+	if validation := examples.where(isValidation); len(validation) > 0 {
+		first := slices.MinFunc(validation, func(a, b entry) int { return strings.Compare(a.SplitKey, b.SplitKey) })
 		v.How = fmt.Sprintf("the newest by %q, from %s", column, first.SplitKey)
 	}
 }

@@ -22,7 +22,7 @@ func TestSplitByIsAdvisedOnlyIfItWorks(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		if got := strings.Join(c.report.Warnings(), "\n"); strings.Contains(got, "split_by: date") != want {
+		if got := strings.Join((Report{ReadReport: c.report}).Warnings(), "\n"); strings.Contains(got, "split_by: date") != want {
 			t.Errorf("with the date %q, the warnings are:\n%s", last, got)
 		}
 	}

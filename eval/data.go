@@ -46,6 +46,20 @@ type Data struct {
 	atStart measuredAnswers
 }
 
+// addLeftOut adds the records of some datasets that have not become examples.
+func (d *Data) addLeftOut(sources ...data.Source) error {
+	for _, s := range sources {
+		bad, incomplete, err := s.LeftOut()
+		if err != nil {
+			return err
+		}
+
+		d.Skipped = append(d.Skipped, bad...)
+		d.Incomplete = append(d.Incomplete, incomplete...)
+	}
+	return nil
+}
+
 // newData returns examples with the evaluation settings of a job.
 func newData(spec job.Spec, examples []schema.Example) *Data {
 	return &Data{
@@ -64,20 +78,21 @@ func (d *Data) hasRecipe() bool { return d.settings.TaskType != "" }
 var ErrNoValidationSet = errors.New("there is no validation set: set val_set_size or test_datasets")
 
 // Validation returns the validation examples of a corpus. spec must be resolved.
-func Validation(c *data.Corpus, spec job.Spec) (*Data, error) {
-	d := newData(spec, nil)
-	d.sharedTexts = c.SharedFirstTexts()
+func Validation(ctx context.Context, c *data.Corpus, spec job.Spec) (*Data, error) {
+	examples, err := c.Validation(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	d := newData(spec, examples)
 	d.choosesThreshold = spec.ChoosesThreshold()
-	for _, x := range c.Examples() {
-		if x.Validation {
-			d.Examples = append(d.Examples, x)
-		}
+	if d.sharedTexts, err = c.SharedFirstTexts(ctx); err != nil {
+		return nil, err
 	}
 
 	// Count the unusable records of test_datasets, which come after the training datasets in c.Sources.
-	for _, s := range c.Sources()[len(spec.Datasets):] {
-		d.Skipped = append(d.Skipped, s.Skipped...)
-		d.Incomplete = append(d.Incomplete, s.Incomplete...)
+	if err := d.addLeftOut(c.Sources()[len(spec.Datasets):]...); err != nil {
+		return nil, err
 	}
 	if len(d.Examples) == 0 {
 		return nil, job.BadInput(ErrNoValidationSet)
@@ -92,11 +107,11 @@ func ReadValidation(ctx context.Context, m *predict.Model, r recipe.Recipe, hash
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	if err := checkUnchanged(c, hash); err != nil {
+	if err := checkUnchanged(ctx, c, hash); err != nil {
 		return nil, job.BadInput(err)
 	}
 
-	d, err := Validation(c, spec)
+	d, err := Validation(ctx, c, spec)
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +143,7 @@ func loadCorpus(ctx context.Context, m *predict.Model, r recipe.Recipe) (*data.C
 	if m.Task == tasks.Similarity && c.HasScoredPairs() {
 		facts.Data.Task = m.Task
 	}
-	spec, err = c.Resolve(r, &facts, m.Task == tasks.Seq2SeqLM)
+	spec, err = c.Resolve(ctx, r, &facts, m.Task == tasks.Seq2SeqLM)
 	return c, spec, err
 }
 
@@ -159,10 +174,18 @@ func kindAtStart(ctx context.Context, env run.Env, r recipe.Recipe) (tasks.Base,
 var ErrDataChanged = errors.New("the data has changed since the run")
 
 // checkUnchanged returns ErrDataChanged if a corpus does not have the given hash. An empty hash matches any corpus.
-func checkUnchanged(c *data.Corpus, hash string) error {
-	if now := fmt.Sprintf("%x", c.Hash()); hash != "" && now != hash {
+func checkUnchanged(ctx context.Context, c *data.Corpus, hash string) error {
+	if hash == "" {
+		return nil
+	}
+
+	now, err := c.Hashes(ctx)
+	if err != nil {
+		return err
+	}
+	if now.Examples != hash {
 		return fmt.Errorf("%w (hash %.12s, was %.12s), so the model may have been trained on examples that are now in the validation set",
-			ErrDataChanged, now, hash)
+			ErrDataChanged, now.Examples, hash)
 	}
 	return nil
 }

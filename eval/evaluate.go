@@ -99,7 +99,7 @@ func EvaluateData(ctx context.Context, m *predict.Model, d *Data, options Option
 		atStepZero: m.AtStepZero,
 	}
 	if m.Task == tasks.Seq2SeqLM {
-		r.lacksPrefix = data.LacksTaskPrefix(model.TaskPrefixes(m.Dir), m.Input, d.Examples)
+		r.lacksPrefix = data.LacksTaskPrefix(model.TaskPrefixes(m.Dir), m.Input, slices.Values(d.Examples))
 	}
 
 	if err := scorerOf(m.Task).measure(ctx, subject{Model: m, data: d}, r, options); err != nil {

@@ -18,7 +18,6 @@ import (
 	"carillon/model/feature/words"
 	"carillon/model/sentence"
 	"carillon/predict"
-	"carillon/shard"
 )
 
 // A linear baseline is fitted to a sample of the training set, and is compared with the model on a sample of the
@@ -42,17 +41,9 @@ func frozenTexts(parameters int) int {
 }
 
 // TrainingSample returns the training examples to which a job's Baselines are fitted, or nil for a task without labels.
-func TrainingSample(c *data.Corpus, spec job.Spec) []schema.Example {
+func TrainingSample(ctx context.Context, c *data.Corpus, spec job.Spec) ([]schema.Example, error) {
 	if !spec.TaskType.HasLabels() {
-		return nil
-	}
-
-	examples := c.Examples()
-	var training []int
-	for i, x := range examples {
-		if !x.Validation {
-			training = append(training, i)
-		}
+		return nil, nil
 	}
 
 	// Use no more examples than the run has trained on, so that the baselines of a short test run stay cheap.
@@ -61,27 +52,13 @@ func TrainingSample(c *data.Corpus, spec job.Spec) []schema.Example {
 		limit = min(limit, spec.MaxSteps*spec.BatchSize)
 	}
 
-	var chosen []int
+	// Fitting a linear model involves a cross-validation whose folds depend on the order. The sample has the order of the data,
+	// and so gets the same folds as a job with `method: feature`.
 	wordCount := 0
-	for k := range min(limit, len(training)) {
-		i := training[shard.EvalOrder(k, len(training))]
-		chosen = append(chosen, i)
-
-		wordCount += len(examples[i].Words)
-		if wordCount >= baselineWords {
-			break
-		}
-	}
-
-	// The sample was drawn in shuffled order. Fitting a linear model involves a cross-validation whose folds depend on
-	// the order, so restore the order of the data, to get the same folds as a job with `method: feature`.
-	slices.Sort(chosen)
-
-	var sample []schema.Example
-	for _, i := range chosen {
-		sample = append(sample, examples[i])
-	}
-	return sample
+	return c.TrainingSample(ctx, limit, func(x schema.Example) bool {
+		wordCount += len(x.Words)
+		return wordCount >= baselineWords
+	})
 }
 
 // Baselines computes the expensive baselines, which need fitting or inference. It stores their predictions in

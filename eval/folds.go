@@ -1,6 +1,8 @@
 package eval
 
 import (
+	"context"
+
 	"carillon/data"
 	"carillon/metrics"
 )
@@ -46,7 +48,12 @@ func OverFolds(m metrics.Metric, pooled metrics.Estimate, folds []*Result) (_ me
 // InOrderOf returns a copy of a result from Pool, sorted in the order of the corpus. Records that were in no fold's
 // validation set get an unscored Outcome, with the reason in LeftOut. datasets is the number of training datasets, which come
 // first in c.Sources.
-func (r *Result) InOrderOf(c *data.Corpus, datasets int) *Result {
+func (r *Result) InOrderOf(ctx context.Context, c *data.Corpus, datasets int) (*Result, error) {
+	examples, err := c.Examples(ctx)
+	if err != nil {
+		return nil, err
+	}
+
 	byPlace := map[string][]Outcome{}
 	for _, o := range r.Outcomes {
 		byPlace[o.Example.From] = append(byPlace[o.Example.From], o)
@@ -56,7 +63,7 @@ func (r *Result) InOrderOf(c *data.Corpus, datasets int) *Result {
 
 	ordered := *r
 	ordered.Outcomes = nil
-	for _, x := range c.Examples() {
+	for _, x := range examples {
 		if pending := byPlace[x.From]; len(pending) > 0 {
 			ordered.Outcomes = append(ordered.Outcomes, pending[0])
 			byPlace[x.From] = pending[1:]
@@ -74,7 +81,12 @@ func (r *Result) InOrderOf(c *data.Corpus, datasets int) *Result {
 		if s.Replay {
 			continue
 		}
-		ordered.Outcomes = append(ordered.Outcomes, newOutcomes(&Data{Skipped: s.Skipped, Incomplete: s.Incomplete})...)
+
+		var leftOut Data
+		if err := leftOut.addLeftOut(s); err != nil {
+			return nil, err
+		}
+		ordered.Outcomes = append(ordered.Outcomes, newOutcomes(&leftOut)...)
 	}
-	return &ordered
+	return &ordered, nil
 }

@@ -63,16 +63,27 @@ func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) 
 		r.Env.Note(note)
 	}
 
-	r.nameLabels(c, spec.Labels)
-	if spec.SplitBy == "" && r.splitBy != "" {
-		c.SetSplitKeys(r.splitBy)
+	if err := r.nameLabels(ctx, c, spec.Labels); err != nil {
+		return nil, err
 	}
 
-	read := newData(spec, c.Examples())
+	examples, err := c.Examples(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if spec.SplitBy == "" && r.splitBy != "" {
+		c.SetSplitKeys(examples, r.splitBy)
+	}
+
+	read := newData(spec, examples)
 	read.settings = settings
-	read.sharedTexts = c.SharedFirstTexts()
-	read.Skipped = c.Sources()[0].Skipped
-	read.Incomplete = c.Sources()[0].Incomplete
+	if read.sharedTexts, err = c.SharedFirstTexts(ctx); err != nil {
+		return nil, err
+	}
+	if err := read.addLeftOut(c.Sources()[0]); err != nil {
+		return nil, err
+	}
+
 	// A grader can run a program. It is trusted if the user has named it in changes, but not if it was inherited
 	// from the model's run, which may come from someone else.
 	read.untrusted = spec.Graders == nil
@@ -130,19 +141,26 @@ func (r reader) settingsFor(file recipe.Recipe) model.Settings {
 
 // nameLabels replaces numeric labels by the given names. If none are given, it assumes the model's order of
 // classes, and warns the user.
-func (r reader) nameLabels(c *data.Corpus, given []string) {
+func (r reader) nameLabels(ctx context.Context, c *data.Corpus, given []string) error {
 	if !r.Task.HasClasses() {
-		return
+		return nil
 	}
 
-	nameNumbers := c.NameClasses
-	if r.Task.HasLabelLists() {
-		nameNumbers = c.NameLabelLists
+	nameNumbers := func(names []string) (bool, error) {
+		if r.Task.HasLabelLists() {
+			return c.NameLabelLists(ctx, names)
+		}
+		return c.NameClasses(names), nil
 	}
 
 	// The second call applies the model's names to labels that the first call has left as numbers.
-	nameNumbers(given)
-	assumedOrder := nameNumbers(r.Labels)
+	if _, err := nameNumbers(given); err != nil {
+		return err
+	}
+	assumedOrder, err := nameNumbers(r.Labels)
+	if err != nil {
+		return err
+	}
 
 	// Warn that the order was assumed, unless the model has only transformers' default names LABEL_0, LABEL_1, ...,
 	// which are just numbers themselves.
@@ -150,6 +168,7 @@ func (r reader) nameLabels(c *data.Corpus, given []string) {
 		r.Env.Emit(run.Warning{Text: "the file has numeric labels, which are read in the model's order: " + numberedLabels(r.Labels) +
 			"; if the file has another order, set labels to the names in that order, as in labels: [first, second]"})
 	}
+	return nil
 }
 
 // numberedLabels returns the first labels with their numbers: "0 = bad, 1 = good".
@@ -202,7 +221,7 @@ func (r reader) readAsTrained(ctx context.Context, file data.ReadSettings, grade
 	if guessedColumns || source.NotSelected > 0 {
 		r.Env.Note(source.String())
 	}
-	return c, c.CheckBaseline(file.Baseline, true)
+	return c, c.CheckBaseline(ctx, file.Baseline, true)
 }
 
 // readWithFallback reads a corpus. A model that was trained on preferences or with GRPO is also an ordinary language

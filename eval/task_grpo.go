@@ -84,7 +84,8 @@ func (m subject) newSampler(s model.Settings) (o groups.Objective, err error) {
 	}
 
 	tok := m.Network.Tokenizer()
-	if s.StopTokens, s.ReasoningTags, err = data.AnswerDelimiters(m.data.Examples, m.Network.Input, tok); err != nil {
+	hasChats := slices.ContainsFunc(m.data.Examples, func(x schema.Example) bool { return len(x.Messages) > 0 })
+	if s.StopTokens, s.ReasoningTags, err = data.AnswerDelimiters(hasChats, m.Network.Input, tok); err != nil {
 		return o, err
 	}
 	s.MicroBatchSize = 1
@@ -142,7 +143,11 @@ func (m subject) sample(ctx context.Context, r *Result, s model.Settings, mode d
 
 // SampleAtStart samples and grades answers to n randomly chosen training prompts, as the first step of a job would.
 func SampleAtStart(ctx context.Context, env run.Env, c *data.Corpus, spec job.Spec, n int) (all []run.SampledGroup, _ error) {
-	training := slices.DeleteFunc(slices.Clone(c.Examples()), func(x schema.Example) bool { return x.Validation })
+	training, err := c.TrainingSample(ctx, n, nil)
+	if err != nil {
+		return nil, err
+	}
+
 	d := newData(spec, training)
 	d.limit = n
 

@@ -212,7 +212,7 @@ func TestPairsAreScoredInTheGroupsOfTheSplit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		d, err := Validation(c, spec)
+		d, err := Validation(t.Context(), c, spec)
 		if err != nil {
 			t.Fatal(err)
 		}

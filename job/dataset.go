@@ -3,6 +3,7 @@ package job
 import (
 	"cmp"
 	"math"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -15,11 +16,12 @@ import (
 // Dataset is one source of examples.
 type Dataset struct {
 	// Path is a file, a glob pattern with * and ?, a directory of files or of class directories, or the name of a dataset on the
-	// Hugging Face Hub (USER/NAME or USER/NAME@REVISION).
+	// Hugging Face Hub (USER/NAME or USER/NAME@REVISION). Files, patterns and directories of files can also be
+	// [in S3](../guides/data.md#data-in-s3): s3://BUCKET/KEY.
 	Path string `json:"path"`
 	// Type is the type of the records: completion, prompt_completion, alpaca, preference, chat_preference, prompt,
-	// chat_prompt, instruction, sharegpt, messages, classification, multi_label, token_cls, retrieval, regression or
-	// seq2seq.
+	// chat_prompt, instruction, sharegpt, messages, classification, multi_label, token_cls, retrieval, regression,
+	// seq2seq or [pretokenized](../guides/data.md#tokenized-data).
 	Type string `json:"type,omitempty"`
 	// Input are the input columns, for every Type. For classification, two text columns form a text pair. Other
 	// combinations of columns are joined by Template.
@@ -138,7 +140,12 @@ func (d Dataset) Select(n int) (indices []int) {
 
 	// Shuffle by sorting on a hash of each index. key.Uint32 gives different indices different hashes, so no two tie.
 	key := rng.NewKey(0, rng.ForLimit)
-	slices.SortFunc(indices, func(a, b int) int { return cmp.Compare(key.Uint32(uint64(a)), key.Uint32(uint64(b))) })
+	hashes := make([]uint32, to)
+	for _, i := range indices {
+		hashes[i] = key.Uint32(uint64(i))
+	}
+
+	slices.SortFunc(indices, func(a, b int) int { return cmp.Compare(hashes[a], hashes[b]) })
 	return slices.Sorted(slices.Values(indices[:d.Limit]))
 }
 
@@ -224,4 +231,27 @@ func (d Dataset) InputColumns() []string {
 		return columns
 	}
 	return d.Input
+}
+
+// SelectsRecords reports whether the dataset has a limit or a split, so that Select may leave records out.
+func (d Dataset) SelectsRecords() bool { return d.Limit > 0 || d.Split != "" }
+
+// IsInS3 reports whether a dataset's path is in a bucket.
+func IsInS3(path string) bool { return strings.HasPrefix(path, "s3://") }
+
+// s3Settings matches a path in S3 that has settings, such as ?endpoint=URL. Any other ? is a wildcard.
+var s3Settings = regexp.MustCompile(`^(s3://.*?)(\?[a-z_]+=.*)$`)
+
+// CutS3Settings splits a dataset's path before the settings of its bucket. Any other path has no settings.
+func CutS3Settings(path string) (location, settings string) {
+	if match := s3Settings.FindStringSubmatch(path); match != nil {
+		return match[1], match[2]
+	}
+	return path, ""
+}
+
+// BaseName returns the last element of a dataset's path.
+func BaseName(path string) string {
+	location, _ := CutS3Settings(path)
+	return filepath.Base(location)
 }

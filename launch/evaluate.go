@@ -63,8 +63,8 @@ func (t *training) examples(ctx context.Context) (*finish.Examples, error) {
 		return nil, err
 	}
 
-	t.kept = finish.KeepExamples(corpus, t.spec, t.evalFiles)
-	return t.kept, nil
+	t.kept, err = finish.KeepExamples(ctx, corpus, t.spec, t.evalFiles)
+	return t.kept, err
 }
 
 // freeData frees the plan's records and tokens, except for the kept examples, and returns their memory to the system.

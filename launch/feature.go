@@ -50,7 +50,7 @@ func (l Local) fit(ctx context.Context, t *training) error {
 
 // checkFit rejects an invalid job before anything is written.
 func (l Local) checkFit(ctx context.Context, t *training) error {
-	corpus, err := t.plan.Corpus(ctx, t.env)
+	hashes, err := t.plan.DataHashes(ctx, t.env)
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (l Local) checkFit(ctx context.Context, t *training) error {
 	// An output directory that already holds a model is normally refused. Allow it if that model was fitted to the same
 	// examples, so that fitting again with other settings can reuse the embeddings cached there.
 	sameExamples := func(r *run.Run) bool {
-		return r.Method == t.spec.Method && r.ExamplesSHA256 == fmt.Sprintf("%x", corpus.Hash())
+		return r.Method == t.spec.Method && r.ExamplesSHA256 == hashes.Examples
 	}
 	if err := t.claimDir(sameExamples); err != nil {
 		return err

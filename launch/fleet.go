@@ -19,6 +19,9 @@ import (
 	"carillon/run"
 )
 
+// nodeCacheDir is the cache of a local run's nodes, in the run's directory.
+const nodeCacheDir = "cache"
+
 // fleet holds the local processes of a run.
 type fleet struct {
 	t            *training
@@ -88,7 +91,7 @@ func (f *fleet) startNode(name string) (*process, error) {
 		Job:           f.t.run.Job,
 		Name:          name,
 		Coordinators:  f.natsURLs,
-		Cache:         f.t.run.Path("cache"),
+		Cache:         f.t.run.Path(nodeCacheDir),
 		LocalNodes:    len(nodeNames(f.t.spec.Nodes, f.local.Drills)),
 		AllowPrograms: f.t.spec.RunsPrograms(), // The job's grader scripts run on the user's own machine.
 		Drills:        f.local.Drills,

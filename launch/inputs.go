@@ -2,6 +2,7 @@ package launch
 
 import (
 	"context"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,19 +11,23 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/checkpoint/inputs"
+	"carillon/checkpoint/shards"
 	"carillon/checkpoint/upload"
+	"carillon/cluster/node"
 	"carillon/cluster/wire"
-	"carillon/internal/diskspace"
+	"carillon/internal/durable"
 	"carillon/model"
 	"carillon/run"
 	"carillon/shard"
 )
 
-// dataShard is a job's tokenized data, in a file.
+// dataShard describes a job's tokenized data.
 type dataShard struct {
 	hash       shard.Hash
 	train      int // rows in an epoch
 	validation int // rows in the validation set
+
+	isOnlyInStore bool // it is not in the run's directory
 }
 
 func (t *training) writeShard(ctx context.Context, path string) (*dataShard, error) {
@@ -33,33 +38,32 @@ func (t *training) writeShard(ctx context.Context, path string) (*dataShard, err
 	return &dataShard{hash: hash, train: t.plan.Report().EpochRows(), validation: t.plan.Report().Validation}, nil
 }
 
-// fetchShard downloads a shard from the store into the run's directory.
-func (t *training) fetchShard(ctx context.Context, hash string) (*dataShard, error) {
-	r, object, err := t.store.Get(ctx, checkpoint.ShardKey(hash), 0, -1)
+// findShard looks for the shard with a hash in hex in the run's directory, and then in the store. It downloads nothing but a manifest.
+func (t *training) findShard(ctx context.Context, hash string) (*dataShard, error) {
+	if local, err := shard.Verify(t.run.Path(run.DataFile)); err == nil && local.Hash.String() == hash {
+		return &dataShard{hash: local.Hash, train: local.EpochLen, validation: local.ValidationLen}, nil
+	}
+
+	m, err := shards.Stat(ctx, t.store, hash)
 	if err != nil {
 		return nil, err
 	}
-	defer r.Close()
 
-	if err := diskspace.Check(t.run.Dir, object.Size); err != nil {
-		return nil, err
-	}
-
-	s, err := shard.Receive(t.run.Path(run.DataFile), hash, r)
-	if err != nil {
-		return nil, err
-	}
-	defer s.Close()
-	return &dataShard{hash: s.Hash(), train: s.EpochLen(), validation: s.ValidationLen()}, nil
+	found := &dataShard{train: m.EpochExamples, validation: m.ValidationExamples, isOnlyInStore: true}
+	_, err = hex.Decode(found.hash[:], []byte(hash))
+	return found, err
 }
 
 // describeData copies the dataset's hashes, example counts and warnings from the plan into the run's record.
-func (t *training) describeData(ctx context.Context) {
-	corpus, _ := t.plan.Corpus(ctx, t.env) // The corpus is already loaded, so this cannot fail.
-	t.run.Origin.DataFiles = corpus.FileHashes()
+func (t *training) describeData(ctx context.Context) error {
+	hashes, err := t.plan.DataHashes(ctx, t.env)
+	if err != nil {
+		return err
+	}
 
 	d := t.plan.Report()
-	t.run.ExamplesSHA256 = fmt.Sprintf("%x", corpus.Hash())
+	t.run.Origin.DataFiles = hashes.Files
+	t.run.ExamplesSHA256 = hashes.Examples
 	t.run.Warnings = append(d.Warnings(), t.run.Warnings...)
 	t.run.Examples = &run.Examples{
 		Train:      d.Examples,
@@ -67,6 +71,7 @@ func (t *training) describeData(ctx context.Context) {
 		Dropped:    d.Removed(),
 		Truncated:  d.Truncated,
 	}
+	return nil
 }
 
 // upload puts all that a cluster's nodes need into the store, and returns the job description to submit.
@@ -108,18 +113,29 @@ func (t *training) putInputs(ctx context.Context) (info wire.JobInfo, err error)
 	return info, errors.Join(paramsErr, shardErr, adapterErr)
 }
 
+// putShard makes the tokenized data available to the nodes.
 func (t *training) putShard(ctx context.Context) error {
-	f, err := os.Open(t.run.Path(run.DataFile))
-	if err != nil {
-		return err
+	if t.data.isOnlyInStore {
+		return nil
 	}
-	defer f.Close()
 
-	info, err := f.Stat()
-	if err != nil {
-		return err
+	// The nodes of a local run get a hard link to its file. A store in the same directory needs no second copy.
+	path := t.run.Path(run.DataFile)
+	if _, isLocal := t.runner().(Local); isLocal {
+		cache := t.run.Path(nodeCacheDir)
+		if err := os.MkdirAll(cache, 0o755); err != nil {
+			return err
+		}
+
+		isLinked := durable.Link(path, node.ShardPath(cache, t.run.DataSHA256)) == nil
+		if isLinked && t.spec.Store == "" {
+			return nil
+		}
 	}
-	return inputs.Put(ctx, t.store, checkpoint.ShardKey(t.run.DataSHA256), f, info.Size())
+
+	return shards.Put(ctx, t.store, path, func(done, total int64) {
+		t.env.Progress("uploading the tokenized dataset, MB", int(done/1e6), int(total/1e6))
+	})
 }
 
 func (t *training) putInitAdapter(ctx context.Context) error {
@@ -152,8 +168,8 @@ func (t *training) putModel(ctx context.Context) (hash string, err error) {
 	return hash, err
 }
 
-// readSource reads the original data files, if this process has not done so yet. A resumed job trains on the
-// tokenized shard in the store, and needs the files only for its evaluation. It is an error if they no longer
+// readSource reads the original data files, if this process has not done so yet. A resumed job trains on its
+// tokenized shard, and needs the files only for its evaluation. It is an error if they no longer
 // tokenize to the same shard.
 func (t *training) readSource(ctx context.Context) error {
 	if t.run.Examples != nil {
@@ -170,6 +186,5 @@ func (t *training) readSource(ctx context.Context) error {
 		return fmt.Errorf("the data has changed since the job began (hash %.12s, was %.12s)", now.hash, t.data.hash)
 	}
 
-	t.describeData(ctx)
-	return nil
+	return t.describeData(ctx)
 }

@@ -325,7 +325,9 @@ func (t *training) begin(ctx context.Context) (err error) {
 	r.DataSHA256 = t.data.hash.String()
 
 	if t.plan.HasData() {
-		t.describeData(ctx)
+		if err := t.describeData(ctx); err != nil {
+			return err
+		}
 	}
 	if t.FreeData && t.plan.HasData() {
 		if err := t.freeData(ctx); err != nil {

@@ -14,10 +14,15 @@ import (
 func TestMaxStepsIsTheOnlyDifferenceFromAJobWithAutomaticSettings(t *testing.T) {
 	r := recipe.New("base", job.Dataset{Path: "d.csv"})
 	saved, _, _ := recipe.Resolve(r, recipe.Facts{
-		Base:   recipe.Base{Width: 384},
-		Split:  recipe.Split{Examples: 500},
-		Data:   recipe.Data{Task: tasks.SeqCls},
-		Tokens: recipe.Tokens{Examples: 400, Lengths: []int{20}, Validation: 100},
+		Base:  recipe.Base{Width: 384},
+		Split: recipe.Split{Examples: 500},
+		Data:  recipe.Data{Task: tasks.SeqCls},
+		Tokens: recipe.Tokens{
+			Examples:   400,
+			Lengths:    []int{20},
+			Epoch:      recipe.Rows{Count: 400},
+			Validation: recipe.Rows{Count: 100, Tokens: 2000},
+		},
 	})
 
 	r, _ = r.With("max_steps=500")

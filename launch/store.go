@@ -9,14 +9,13 @@ import (
 	"path/filepath"
 
 	"carillon/checkpoint"
-	"carillon/checkpoint/inputs"
+	"carillon/checkpoint/shards"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/objstore"
 	"carillon/objstore/open"
 	"carillon/plan"
 	"carillon/run"
-	"carillon/shard"
 )
 
 // ErrNoRun is in the chain of Resume's error if a local job's output directory has no store, so nothing was trained there.
@@ -191,7 +190,7 @@ func (t *training) openStore(ctx context.Context) (err error) {
 var ErrHasCheckpoint = errors.New("already holds a checkpoint")
 
 // findStartingPoint decides whether the job starts from step 0 or from a checkpoint in the store. An existing
-// checkpoint is an error unless the plan resumes that same job. In that case, the job's data is downloaded, too.
+// checkpoint is an error unless the plan resumes that same job. In that case, the job's data is looked up, too.
 func (t *training) findStartingPoint(ctx context.Context) error {
 	m, manifestErr := newestManifest(ctx, t.store, t.run.Job)
 	if errors.Is(manifestErr, objstore.ErrNotExist) {
@@ -304,14 +303,12 @@ func (t *training) locationKey() string {
 	return "output_dir"
 }
 
-// loadStoredData downloads a resumed job's tokenized data into t.data. If the store's copy is missing or damaged,
+// loadStoredData describes a resumed job's tokenized data in t.data. If its copies are missing or damaged,
 // t.data stays nil, and t.begin tokenizes the data files again.
 func (t *training) loadStoredData(ctx context.Context, hash string) (err error) {
-	t.data, err = t.fetchShard(ctx, hash)
-	if errors.Is(err, shard.ErrDamaged) || errors.Is(err, objstore.ErrNotExist) {
-		// Mark the shard as damaged, so that the next upload replaces it. If this fails, a node will mark it.
-		_ = inputs.ReportDamage(ctx, t.store, checkpoint.ShardKey(hash), err)
-		t.env.Note(fmt.Sprintf("the store has lost the job's dataset (%v): reading its source again, which must not have changed", err))
+	t.data, err = t.findShard(ctx, hash)
+	if errors.Is(err, shards.ErrDamaged) || errors.Is(err, objstore.ErrNotExist) {
+		t.env.Note(fmt.Sprintf("the job's tokenized dataset is lost (%v): reading its source again, which must not have changed", err))
 		return nil
 	}
 	if err != nil {

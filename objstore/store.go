@@ -74,6 +74,12 @@ type Store interface {
 	Remove(ctx context.Context, key string) error
 }
 
+// Reader is the part of a Store that changes nothing.
+type Reader interface {
+	Get(ctx context.Context, key string, off, n int64) (io.ReadCloser, Info, error)
+	List(ctx context.Context, prefix string, fn func(key string) error) error
+}
+
 // CheckKey returns an error if a key is invalid. Each part between slashes has 1 to 200
 // letters, digits and the characters - _ . = + @, so that every store accepts it. It does not
 // begin with a dot, so that a store can have its own files beside the objects.

@@ -2,21 +2,20 @@ package plan
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
-	"carillon/data/schema"
 	"carillon/internal/tokenizer"
-	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model"
 )
 
 // checkAddedTokens returns an error if the job has a loss on an added token that its model could never generate.
-func (p *Plan) checkAddedTokens(tok *tokenizer.Tokenizer) error {
+func (p *Plan) checkAddedTokens(ctx context.Context, tok *tokenizer.Tokenizer) error {
 	if !p.Spec.TaskType.PredictsTokens() {
 		return nil
 	}
@@ -31,8 +30,7 @@ func (p *Plan) checkAddedTokens(tok *tokenizer.Tokenizer) error {
 		}
 	}
 	if names == nil {
-		p.noteSpecialTargets(tok, slices.Sorted(maps.Keys(targets)))
-		return nil
+		return p.noteSpecialTargets(ctx, tok, slices.Sorted(maps.Keys(targets)))
 	}
 
 	traits := model.Traits(p.Spec.BaseModel)
@@ -46,24 +44,20 @@ func (p *Plan) checkAddedTokens(tok *tokenizer.Tokenizer) error {
 }
 
 // noteSpecialTargets warns of special tokens that the records' own answers have, because no decoded answer will show them.
-func (p *Plan) noteSpecialTargets(tok *tokenizer.Tokenizer, targets []int32) {
-	var names []string
+func (p *Plan) noteSpecialTargets(ctx context.Context, tok *tokenizer.Tokenizer, targets []int32) error {
+	var special []string
 	for _, id := range targets {
-		name := tok.Token(id)
-		hasToken := func(x schema.Example) bool {
-			_, _, answer, _ := x.Question()
-			return strings.Contains(job.WithoutReasoning(answer), name)
-		}
-
-		if tok.IsSpecial(id) && !slices.Contains(tok.StopTokens(), id) && slices.ContainsFunc(p.corpus.Examples(), hasToken) {
-			names = append(names, name)
+		if tok.IsSpecial(id) && !slices.Contains(tok.StopTokens(), id) {
+			special = append(special, tok.Token(id))
 		}
 	}
 
-	if names != nil {
+	names, err := p.corpus.InAnswers(ctx, special)
+	if len(names) > 0 {
 		p.warn(fmt.Sprintf("the answers have the special tokens %s, which predict, eval and serve omit, as vLLM and llama.cpp do: "+
 			"to see and to score them, add them to the base model as ordinary tokens (add_tokens)", metrics.QuoteSome(names)))
 	}
+	return err
 }
 
 // addedTargets returns the added tokens that have a loss in training, each with the first record that has it. As in hasUntrainedEnd,
@@ -73,26 +67,11 @@ func (p *Plan) addedTargets(tok *tokenizer.Tokenizer) map[int32]string {
 	eos, _ := tok.EOS()
 	unknown, _ := tok.UNK() // It has its own warning.
 
-	targets := map[int32]string{}
-	for x, from := range p.Rows() {
-		if x.Validation || task == tasks.GRPO {
-			continue
-		}
-
-		for _, row := range x.Rows(task) {
-			labels := row.Labels
-			if labels == nil {
-				labels = row.Tokens
-			}
-
-			for _, id := range labels {
-				// The BOS token of a text is never predicted, and masking spares special tokens.
-				isMarkup := tok.IsSpecial(id) && (task == tasks.MaskedLM || tok.Token(id) == tok.SpecialText("bos_token"))
-				if tok.IsAdded(id) && id != eos && id != unknown && !isMarkup && targets[id] == "" {
-					targets[id] = from[0]
-				}
-			}
-		}
-	}
+	targets := p.tokenized.AddedTargets()
+	maps.DeleteFunc(targets, func(id int32, _ string) bool {
+		// The BOS token of a text is never predicted, and masking spares special tokens.
+		isMarkup := tok.IsSpecial(id) && (task == tasks.MaskedLM || tok.Token(id) == tok.SpecialText("bos_token"))
+		return id == eos || id == unknown || isMarkup
+	})
 	return targets
 }

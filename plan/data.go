@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"slices"
 
 	"carillon/data"
@@ -47,7 +46,7 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 		p.notes = append(p.notes, "the numbers are taken for the similarity of the two texts; if they are not, set task_type: regression")
 	}
 
-	if p.Spec, err = p.corpus.Resolve(p.Recipe, &p.facts, kind == tasks.EncoderDecoder); err != nil {
+	if p.Spec, err = p.corpus.Resolve(ctx, p.Recipe, &p.facts, kind == tasks.EncoderDecoder); err != nil {
 		return err
 	}
 
@@ -162,7 +161,7 @@ func hasNewClassifier(spec job.Spec) bool {
 
 // measure collects facts about the base model and the examples, such as their sizes. The default learning rate, batch
 // size and sequence lengths are derived from these facts.
-func (p *Plan) measure(ctx context.Context, env run.Env) error {
+func (p *Plan) measure(ctx context.Context, _ run.Env) error {
 	if err := model.CheckTask(p.Spec.BaseModel, p.Spec.TaskType); err != nil {
 		return err
 	}
@@ -186,7 +185,7 @@ func (p *Plan) measure(ctx context.Context, env run.Env) error {
 		return err
 	}
 
-	_, err = p.corpus.Measure(ctx, p.Recipe, &p.facts, tok, env)
+	_, err = p.corpus.Measure(ctx, p.Recipe, &p.facts, tok)
 	return err
 }
 
@@ -209,17 +208,21 @@ func needsSeparator(spec job.Spec, adapter recipe.Adapter, tok *tokenizer.Tokeni
 
 // describeRows collects the facts that are known only after tokenizing, such as the length of the longest answer. The
 // settings derived from them do not affect tokenization, so the data need not be tokenized again.
-func (p *Plan) describeRows(ctx context.Context, _ run.Env) error {
+func (p *Plan) describeRows(ctx context.Context, _ run.Env) (err error) {
 	report := p.Report()
 	facts := &p.facts.Tokens
 
+	facts.Epoch = p.tokenized.Epoch()
+	facts.Validation = recipe.Rows{Count: report.Validation, Tokens: report.ValidationTokens}
 	facts.LongestAnswer = report.LongestAnswer
 	facts.GroupRows = report.GroupRows
 	if rare, ok := report.RareClass(); ok {
 		facts.RareClass = rare
 	}
 	if p.Spec.TaskType.HasClasses() && !p.Spec.IsFitted() && headHasBias(p.Spec) {
-		facts.HeadBias = p.tokenized.HeadBias()
+		if facts.HeadBias, err = p.tokenized.HeadBias(ctx); err != nil {
+			return err
+		}
 	}
 
 	if facts.GroupRows == 0 {
@@ -234,14 +237,14 @@ func (p *Plan) describeRows(ctx context.Context, _ run.Env) error {
 	return p.inspectBase(ctx)
 }
 
-func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
+func (p *Plan) tokenize(ctx context.Context, _ run.Env) error {
 	tok, err := model.OpenTokenizerFor(p.Spec.BaseModel, p.Base.Config)
 	if err != nil {
 		return err
 	}
 
 	m := data.Model{Tokenizer: tok, VocabSize: p.Base.Vocab, ContextLength: p.Base.Context}
-	p.tokenized, err = p.corpus.Tokenize(ctx, p.Spec, m, env)
+	p.tokenized, err = p.corpus.Tokenize(ctx, p.Spec, m)
 	if err != nil {
 		return err
 	}
@@ -249,13 +252,13 @@ func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 	switch {
 	case p.Spec.LoadBestModelAtEnd && p.Report().Validation == 0:
 		return errors.New("load_best_model_at_end: true needs validation examples; set val_set_size or test_datasets")
-	case p.Spec.TracksBest() && p.Report().Validation == 0:
+	case p.Recipe.Has("max_loss_increase") && p.Spec.MaxLossIncrease > 0 && p.Spec.HasValidation() && p.Report().Validation == 0:
 		return errors.New("max_loss_increase needs validation examples; set it to 0, or raise val_set_size")
 	case p.Spec.IsFitted() && p.Report().Train < linear.Folds:
 		return fmt.Errorf("%d training examples; method %s needs at least %d, for cross-validation",
 			p.Report().Train, p.Spec.Method, linear.Folds)
 	}
-	return p.checkAddedTokens(tok)
+	return p.checkAddedTokens(ctx, tok)
 }
 
 // checkDropped returns an error if the default length limits would drop many examples as too long.
@@ -295,7 +298,9 @@ func (p *Plan) Index() shard.Index { return p.tokenized.Index }
 
 // Preview returns the first n rows as the model will see them. The last row comes from the validation set, if there
 // is one. Preview requires p.HasData().
-func (p *Plan) Preview(n int) []data.PreviewRow { return p.tokenized.Preview(n) }
+func (p *Plan) Preview(ctx context.Context, n int) ([]data.PreviewRow, error) {
+	return p.tokenized.Preview(ctx, n)
+}
 
 // Corpus returns the examples, and reads them first if necessary.
 func (p *Plan) Corpus(ctx context.Context, env run.Env) (*data.Corpus, error) {
@@ -307,12 +312,21 @@ func (p *Plan) Corpus(ctx context.Context, env run.Env) (*data.Corpus, error) {
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	if _, err := corpus.Describe(p.Spec, p.Spec.TaskType == tasks.Seq2SeqLM); err != nil {
+	if _, err := corpus.Describe(ctx, p.Spec, p.Spec.TaskType == tasks.Seq2SeqLM); err != nil {
 		return nil, job.BadInput(err)
 	}
 
 	p.corpus = corpus
 	return corpus, nil
+}
+
+// DataHashes returns the hashes of the examples, and reads them first if necessary.
+func (p *Plan) DataHashes(ctx context.Context, env run.Env) (data.Hashes, error) {
+	corpus, err := p.Corpus(ctx, env)
+	if err != nil {
+		return data.Hashes{}, err
+	}
+	return corpus.Hashes(ctx)
 }
 
 // WriteShard writes the tokenized data to path, and returns its hash.
@@ -326,8 +340,13 @@ func (p *Plan) WriteShard(ctx context.Context, env run.Env, path string) (shard.
 			return shard.Hash{}, job.BadInput(err)
 		}
 	}
-	return p.tokenized.Write(path)
+	return p.tokenized.Write(ctx, path)
 }
 
-// Rows yields each row of the tokenized data, with the file and line of its examples. It requires p.HasData().
-func (p *Plan) Rows() iter.Seq2[shard.Example, []string] { return p.tokenized.Rows() }
+// EachRow calls use with each row of the tokenized data. It requires p.HasData().
+func (p *Plan) EachRow(ctx context.Context, use func(data.Row)) error {
+	return p.tokenized.EachRow(ctx, "reading the tokenized dataset", func(_ int, row data.Row) error {
+		use(row)
+		return nil
+	})
+}

@@ -31,7 +31,7 @@ func (p *Plan) readFormat(context.Context, run.Env) (err error) {
 }
 
 // noteFormat warns if the model was trained with a different input format than the job uses. It requires p.HasData().
-func (p *Plan) noteFormat() {
+func (p *Plan) noteFormat(ctx context.Context) error {
 	start := "the base model"
 	if p.Spec.InitFrom != "" {
 		start = "init_from"
@@ -44,7 +44,11 @@ func (p *Plan) noteFormat() {
 	}
 
 	prefixes := model.TaskPrefixes(p.Spec.BaseModel)
-	if !p.Spec.ReinitWeights && data.LacksTaskPrefix(prefixes, p.Spec.Input, p.corpus.Examples()) {
+	lacksPrefix, err := p.corpus.LacksTaskPrefix(ctx, prefixes, p.Spec.Input)
+	if err != nil {
+		return err
+	}
+	if lacksPrefix && !p.Spec.ReinitWeights {
 		p.warn(fmt.Sprintf("the base model knows its tasks by the prefixes %q, and the job has none: "+
 			"set source_prefix to one of them, or to your own for a new task", prefixes))
 	}
@@ -52,6 +56,7 @@ func (p *Plan) noteFormat() {
 	if system := p.Spec.Input.System; system != p.facts.Data.Format.System {
 		p.notes = append(p.notes, fmt.Sprintf("conversations without a system message get that of %s: %.60q", start, system))
 	}
+	return nil
 }
 
 // hasUntrainedEnd reports whether the chat template ends a turn with a token, such as <|im_end|>, that the base model

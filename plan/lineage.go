@@ -4,7 +4,6 @@ import (
 	"context"
 	"strings"
 
-	"carillon/data/schema"
 	"carillon/run"
 	"carillon/run/lineage"
 )
@@ -25,11 +24,9 @@ func (p *Plan) inheritSplit(context.Context, run.Env) error {
 
 // noteLeaks warns if the model that the job starts from was trained on its validation examples.
 func (p *Plan) noteLeaks(ctx context.Context, env run.Env) error {
-	var validation []schema.Example
-	for _, x := range p.corpus.Examples() {
-		if x.Validation {
-			validation = append(validation, x)
-		}
+	validation, err := p.corpus.Validation(ctx)
+	if err != nil {
+		return err
 	}
 	if validation == nil || p.Spec.ReinitWeights {
 		return nil

@@ -101,7 +101,9 @@ func (p *Plan) build(ctx context.Context, env run.Env) (*Plan, error) {
 		return nil, job.BadInput(err)
 	}
 	p.noteBase()
-	p.noteFormat()
+	if err := p.noteFormat(ctx); err != nil {
+		return nil, err
+	}
 	return p, nil
 }
 

@@ -47,7 +47,7 @@ func (r Reader) ReadInputs(ctx context.Context, d job.Dataset) ([]schema.Input, 
 // fileParser returns the parser for a file with count records, and tells the user how the file is read. rows is a
 // sample of the records, in which every field of the file occurs.
 func (r Reader) fileParser(rows []records.Record, count int, d job.Dataset) (*schema.InputParser, error) {
-	for _, note := range records.Notes(rows) {
+	for _, note := range records.Notes(records.FilesOf(rows)) {
 		r.Env.Note(note)
 	}
 	if count == d.Limit {

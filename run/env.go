@@ -18,6 +18,8 @@ type Env struct {
 	Devices []int `json:",omitempty"`
 	// Offline uses only the models, datasets and XLA plugins that are on this machine.
 	Offline bool
+	// NoDatasetCache keeps no copy of a large dataset's records and tokens for later commands.
+	NoDatasetCache bool `json:",omitempty"`
 	// AllowPrograms lets untrusted recipes run external programs as graders, which score a model's answers. A recipe is
 	// untrusted if it comes from a run's directory or from a request to the server. The user's own recipe may always
 	// run them.
@@ -95,3 +97,6 @@ func (e Env) BackendOptions(threads int) backend.Options {
 	}
 	return o
 }
+
+// CachesDatasets reports whether a large dataset may be kept in the user's cache.
+func (e Env) CachesDatasets() bool { return !e.NoDatasetCache }

@@ -19,14 +19,14 @@ import (
 	"carillon"
 	"carillon/backend"
 	"carillon/backend/backendtest"
+	"carillon/data/cache"
 	"carillon/export/infertest"
-	"carillon/internal/spill"
 	"carillon/internal/testtool"
 	"carillon/job/recipe"
 )
 
 func TestMain(m *testing.M) {
-	spill.OnHeap = 1 << 20 // A small file must be able to reach a job's limit for spilling.
+	cache.MaxInMemory = 1 << 20 // A small file must be able to reach a job's limit for temporary files.
 	carillon.RunChild()
 	testtool.NoRaceExitDelay()
 	testtool.Overlap(4)

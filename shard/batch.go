@@ -65,34 +65,6 @@ func (s *Set) Batch(b *Batch, p Sampler, step uint64, lane int) {
 	}
 }
 
-// evalLen returns how many validation examples the sampler evaluates.
-func (s *Set) evalLen(p Sampler) int {
-	if p.EvalExamples > 0 {
-		return min(p.EvalExamples, s.ValidationLen())
-	}
-	return s.ValidationLen()
-}
-
-// EvalBatches returns the number of evaluation batches: batch j, in
-// [0, EvalBatches), belongs to lane j mod Lanes.
-func (s *Set) EvalBatches(p Sampler) int {
-	return (s.evalLen(p) + p.evalRows() - 1) / p.evalRows()
-}
-
-// EvalBatch fills b with evaluation batch j. The examples are sorted by length, as in a training step. The seed
-// affects neither which examples are evaluated nor which tokens are masked. The last batch may have empty rows.
-func (s *Set) EvalBatch(b *Batch, p Sampler, j int) {
-	b.picks = s.evalPicks(b.picks, p, j)
-	s.rows(b, p)
-	if b.Task != tasks.MaskedLM {
-		return
-	}
-
-	for i, x := range b.picks {
-		s.maskRow(b, i, p, ValidationMaskKey(b.Tokens[i*b.Len:][:x.tokens]))
-	}
-}
-
 // rows fills the first rows of b with the examples in b.picks.
 func (s *Set) rows(b *Batch, p Sampler) {
 	if s.header.info.Task.HasGroups() {

@@ -135,13 +135,13 @@ func TestEvalBatchesHoldEveryValidationExampleOnce(t *testing.T) {
 		p := Sampler{Lanes: 2, MicroBatch: 3, Buckets: []int{7}, EvalExamples: tt.limit}
 		var b Batch
 		var all []int32
-		for j := range s.EvalBatches(p) {
-			s.EvalBatch(&b, p, j)
+		for j := range s.EvalBatches(p, 0) {
+			s.EvalBatch(&b, p, 0, j)
 			all = append(all, firstTokens(&b)...)
 		}
-		if s.EvalBatches(p) != tt.batches || len(all) != tt.want {
+		if s.EvalBatches(p, 0) != tt.batches || len(all) != tt.want {
 			t.Errorf("eval_examples %d: %d examples in %d batches, want %d in %d",
-				tt.limit, len(all), s.EvalBatches(p), tt.want, tt.batches)
+				tt.limit, len(all), s.EvalBatches(p, 0), tt.want, tt.batches)
 		}
 
 		var want []int32
@@ -218,7 +218,7 @@ func TestBatchDoesNotAllocate(t *testing.T) {
 				for lane := range p.Lanes {
 					s.Batch(&b, p, step, lane)
 				}
-				s.EvalBatch(&b, p, 1)
+				s.EvalBatch(&b, p, 0, 1)
 				step++
 			}
 

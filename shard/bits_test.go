@@ -26,8 +26,8 @@ func TestBatchesNeverChange(t *testing.T) {
 			}
 		}},
 		{"held out", "0459f4946c25d8e4", func(b *Batch, add func()) {
-			for j := range s.EvalBatches(p) {
-				s.EvalBatch(b, p, j)
+			for j := range s.EvalBatches(p, 0) {
+				s.EvalBatch(b, p, 0, j)
 				add()
 			}
 		}},

@@ -10,8 +10,8 @@ import (
 	"carillon/job/tasks"
 )
 
-// check reads a shard's bytes once and verifies everything that Set's methods rely on.
-func check(data []byte) (*Set, error) {
+// unchecked returns a shard's bytes as a Set, after checking only its header and its size.
+func unchecked(data []byte) (*Set, error) {
 	h, err := parseHeader(data)
 	if err != nil {
 		return nil, err
@@ -19,12 +19,18 @@ func check(data []byte) (*Set, error) {
 	if want := h.hashAt() + hashSize; uint64(len(data)) != want {
 		return nil, fmt.Errorf("%d bytes, but the header says %d: truncated or damaged", len(data), want)
 	}
+	return &Set{header: h, data: data, mix: newMix(h.pools)}, nil
+}
 
-	c := checker{
-		set:  &Set{header: h, data: data, mix: newMix(h.pools)},
-		seen: header{info: h.info},
-		sum:  sha256.New(),
+// check reads a shard's bytes once and verifies everything that Set's methods rely on.
+func check(data []byte) (*Set, error) {
+	set, err := unchecked(data)
+	if err != nil {
+		return nil, err
 	}
+
+	h := &set.header
+	c := checker{set: set, seen: header{info: h.info}, sum: sha256.New()}
 
 	// Finish the hash even if an example is invalid. If the hash is wrong too, the file was damaged after it was
 	// written, and that is the more useful error to report.
@@ -90,7 +96,7 @@ func (c *checker) example(i int) error {
 	e := c.set.entry(i)
 	x, c.words = c.set.read(e, c.words)
 	x.Validation = uint64(i) >= c.set.header.train
-	c.seen.add(&x)
+	c.seen.add(x.outline(c.seen.info.Task))
 
 	if c.seen.info.Task.HasGroups() {
 		if err := x.unpack(); err != nil {

@@ -103,8 +103,8 @@ func TestInvalidNumbersAreRefused(t *testing.T) {
 		want string
 	}{
 		{"magic", texts, at(0), 'X', "not a shard"},
-		{"version", texts, at(8), 9, "format version 9; this program reads version 2"},
-		{"version 1", texts, at(8), 1, "format version 1; this program reads version 2"},
+		{"version", texts, at(8), 9, "format version 9; this program reads versions 2"},
+		{"version 1", texts, at(8), 1, "format version 1; this program reads versions 2"},
 		{"task", texts, at(12), 99, "task 99 is unknown"},
 		{"vocabulary", texts, at(16), 0, "vocabulary of 0"},
 		{"too small a vocabulary", texts, at(16), 5, "example 4: token 0 is 5, outside the vocabulary of 5"},
@@ -188,7 +188,7 @@ func TestAShardOfVersion1IsRefused(t *testing.T) {
 	}
 
 	_, err := Open(path)
-	if want := path + ": format version 1; this program reads version 2 or 3: build the shard again from its data"; err == nil ||
+	if want := path + ": format version 1; this program reads versions 2 or 3: build the shard again from its data"; err == nil ||
 		!strings.Contains(err.Error(), want) {
 		t.Errorf("err = %v; want %q", err, want)
 	}
@@ -226,7 +226,7 @@ func readAll(t *testing.T, s *Set) {
 		s.Example(i)
 		s.Batch(&b, p, uint64(i), i%2)
 	}
-	for j := range s.EvalBatches(p) {
-		s.EvalBatch(&b, p, j)
+	for j := range s.EvalBatches(p, 0) {
+		s.EvalBatch(&b, p, 0, j)
 	}
 }

@@ -1,8 +1,8 @@
 // Package shard stores a job's tokenized examples in one file and assembles the batches: it
 // decides which example is in which row of which lane at which step.
 //
-// Build writes the training examples, then the validation examples, then the SHA-256 of all
-// preceding bytes, which is called the data hash. Open maps the file into memory and checks the
+// A shard has the training examples, then the validation examples, then the SHA-256 of all
+// preceding bytes, which is called the data hash. Index writes the file. Open maps it into memory and checks the
 // hash and every number in one pass.
 //
 // # Sampling
@@ -30,6 +30,6 @@
 // # Failure
 //
 // If a file is truncated, damaged or of another version, Open returns an error that names
-// the file and the place. Build writes a temporary file and renames it, so there is never a
+// the file and the place. Index.Write writes a temporary file and renames it, so there is never a
 // partial shard.
 package shard

@@ -38,6 +38,7 @@ type Example struct {
 	Starts []int32
 
 	Validation bool // used only for evaluation
+	Dataset    int  // for a validation example, the position of its dataset in the recipe, from 0
 
 	// Pool is the index of the subset that a training example belongs to, if the shard mixes several subsets in
 	// fixed proportions. It refers to the pools that are passed to Build, and is 0 if there are none.

@@ -16,18 +16,20 @@ import (
 //	index    16 bytes per example: uint64 end offset in words, uint32 number of
 //	         tokens, uint32 number of labels; the remaining words are Starts
 //	words    int32 values: the Tokens, Labels and Starts of each example in turn
-//	pools    only in version 3, 16 bytes per pool: uint64 examples, draws
+//	pools    in versions 3 and 4, 16 bytes per pool: uint64 examples, draws
+//	datasets only in version 4: uint64 validation examples of each dataset, and then the uint64 number of datasets
 //	hash     SHA-256 of everything before
 //
 // Each example starts where the previous one ends, without padding, so the same examples always give the same
 // bytes. For causal language modelling, an example may store no labels, which means that they equal its tokens.
 const (
-	magic      = "CARSHARD"
-	version    = 2
-	withPools  = 3 // the version of a shard that mixes subsets of its examples (pools) in fixed proportions
-	headerSize = 72
-	entrySize  = 16
-	hashSize   = sha256.Size
+	magic        = "CARSHARD"
+	version      = 2
+	withPools    = 3 // the version of a shard that mixes subsets of its examples (pools) in fixed proportions
+	withDatasets = 4 // the version of a shard whose validation examples are from several datasets
+	headerSize   = 72
+	entrySize    = 16
+	hashSize     = sha256.Size
 )
 
 // maxItems limits every count in a header, so that sizes computed from a damaged header
@@ -41,31 +43,37 @@ type header struct {
 	train, validation      uint64
 	tokens, words          uint64
 	pools                  []Pool
+	datasets               []uint64 // the validation examples of each; nil if all are from one
 }
 
 // add adds an example to the totals.
-func (h *header) add(x *Example) {
-	h.longest = max(h.longest, len(x.Tokens))
+func (h *header) add(o Outline) {
+	h.longest = max(h.longest, int(o.Tokens))
 	if h.info.Task.Output() == tasks.TargetTokens {
-		h.longestTarget = max(h.longestTarget, len(x.Labels))
+		h.longestTarget = max(h.longestTarget, int(o.Labels))
 	}
 
-	if x.Validation {
+	if o.Validation {
 		h.validation++
 	} else {
 		h.train++
 	}
 
-	h.tokens += uint64(len(x.Tokens))
-	h.words += uint64(len(x.Tokens) + x.storedLabelsLen() + len(x.Starts))
+	h.tokens += uint64(o.Tokens)
+	h.words += o.words()
 }
 
 // wordsAt, poolsAt and hashAt return the byte offsets of the words, the pools and the hash.
 func (h *header) wordsAt() uint64 { return headerSize + entrySize*(h.train+h.validation) }
 func (h *header) poolsAt() uint64 { return h.wordsAt() + 4*h.words }
-func (h *header) hashAt() uint64  { return h.poolsAt() + poolSize*uint64(len(h.pools)) }
+func (h *header) hashAt() uint64 {
+	return h.poolsAt() + poolSize*uint64(len(h.pools)) + h.datasetsSize()
+}
 
 func (h *header) version() uint32 {
+	if h.datasets != nil {
+		return withDatasets
+	}
 	if len(h.pools) > 0 {
 		return withPools
 	}
@@ -104,9 +112,9 @@ func parseHeader(b []byte) (header, error) {
 	}
 
 	v := binary.LittleEndian.Uint32(b[8:])
-	if v != version && v != withPools {
-		return header{}, fmt.Errorf("format version %d; this program reads version %d or %d: build the shard again from its data",
-			v, version, withPools)
+	if v < version || v > withDatasets {
+		return header{}, fmt.Errorf("format version %d; this program reads versions %d to %d: build the shard again from its data",
+			v, version, withDatasets)
 	}
 	if len(b) < headerSize+hashSize {
 		return header{}, fmt.Errorf("%d bytes, too short for a shard", len(b))
@@ -140,7 +148,14 @@ func parseHeader(b []byte) (header, error) {
 	if err := h.info.check(); err != nil {
 		return h, err
 	}
-	if v == withPools {
+	if v == withDatasets {
+		if err := h.readDatasets(b); err != nil {
+			return h, err
+		}
+	}
+
+	hasRoomForPools := h.hashAt()+hashSize < uint64(len(b))
+	if v == withPools || (v == withDatasets && hasRoomForPools) {
 		if err := h.readPools(b); err != nil {
 			return h, err
 		}

@@ -13,17 +13,8 @@ type Padding struct {
 // maxCountedRows bounds the running time of CountPadding. The first steps are a fair sample of a longer job.
 const maxCountedRows = 1 << 18
 
-// Index knows the lengths of a dataset's examples, and so predicts a job's batches before its shard is written.
-type Index struct{ set *Set }
-
-// NewIndex indexes the examples for a sampler. It fails for the same reasons as Build and Check.
-func NewIndex(info Info, examples []Example, p Sampler, pools ...Pool) (Index, error) {
-	s, err := indexOf(info, examples, pools)
-	if err != nil {
-		return Index{}, err
-	}
-	return Index{set: s}, s.Check(p)
-}
+// Check returns an error if the sampler does not fit the examples, as Set.Check does.
+func (x Index) Check(p Sampler) error { return x.set.Check(p) }
 
 // LaneLengths returns the padded length of each lane's rows in a step, or 0 for a lane without examples. The examples
 // must not be groups of rows.
@@ -79,25 +70,4 @@ func (c *Padding) add(s *Set, p Sampler, picks []pick) {
 			c.Text += s.entry(x.example).labels
 		}
 	}
-}
-
-// indexOf builds an in-memory Set that contains the lengths and classes of the examples, but not their tokens.
-// That is enough to draw the examples of a step, but not to fill a batch.
-func indexOf(info Info, examples []Example, pools []Pool) (*Set, error) {
-	h, order, err := prepare(info, examples, pools)
-	if err != nil {
-		return nil, err
-	}
-
-	s := &Set{header: h, data: appendIndex(h.encode(), order), mix: newMix(pools)}
-	if info.Task.Output() != tasks.OneClass || len(pools) > 0 {
-		return s, nil
-	}
-
-	for i, x := range order[:s.Len()] {
-		if err := s.addClass(i, x.Labels[0]); err != nil {
-			return nil, err
-		}
-	}
-	return s, nil
 }

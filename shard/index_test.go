@@ -21,7 +21,7 @@ func TestAnIndexPredictsTheBatches(t *testing.T) {
 		}
 		p.setMaskingOrDropout(tt.info, 0.1)
 
-		index, err := NewIndex(tt.info, tt.examples, p)
+		index, err := indexExamples(tt.info, tt.examples, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

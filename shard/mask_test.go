@@ -176,9 +176,9 @@ func TestValidationMasksAreAlwaysTheSame(t *testing.T) {
 	masks := func(p Sampler, examples ...Example) map[string]string {
 		s := maskedSet(t, append(examples, maskable(0, 60, false))...)
 		out := map[string]string{}
-		for j := range s.EvalBatches(p) {
+		for j := range s.EvalBatches(p, 0) {
 			var b Batch
-			s.EvalBatch(&b, p, j)
+			s.EvalBatch(&b, p, 0, j)
 			for i := range b.Real {
 				row := strings.TrimRight(text(b.Labels[i*b.Len:(i+1)*b.Len]), text([]int32{Ignore}))
 				original := s.copyOf(b.picks[i].example, true)
@@ -213,7 +213,7 @@ func TestEachRowHasAMaskedToken(t *testing.T) {
 		}
 	}
 
-	s.EvalBatch(&b, p, 0)
+	s.EvalBatch(&b, p, 0, 0)
 	if want := []int32{Ignore, firstWord + 9, Ignore, Ignore, Ignore, Ignore, Ignore, Ignore}; !slices.Equal(b.Labels, want) {
 		t.Errorf("held out: labels %v, want %v", b.Labels, want)
 	}
@@ -261,7 +261,7 @@ func TestMasksNeverChange(t *testing.T) {
 
 	s.Batch(&b, p, 10_000_000, 1)
 	training := hash()
-	s.EvalBatch(&b, p, 0)
+	s.EvalBatch(&b, p, 0, 0)
 	if validation := hash(); training != "0a4ac869d6c32a9d" || validation != "638d3a2450410a1c" {
 		t.Errorf("rows hash to %s, and %s held out", training, validation)
 	}

@@ -138,20 +138,22 @@ func checkPools(pools []Pool, train uint64) error {
 	return nil
 }
 
-// checkMembers checks that exactly Pool.Examples training examples belong to each pool. train must be sorted by pool.
-func checkMembers(pools []Pool, train []*Example) error {
+// checkMembers checks that exactly Pool.Examples of the training examples belong to each pool. These must be sorted by pool, which
+// poolOf returns for an index.
+func checkMembers(pools []Pool, train int, poolOf func(example int) int) error {
 	if len(pools) == 0 {
-		pools = []Pool{{Examples: len(train), Draws: len(train)}}
+		pools = []Pool{{Examples: train, Draws: train}}
 	}
-	if err := checkPools(pools, uint64(len(train))); err != nil {
+	if err := checkPools(pools, uint64(train)); err != nil {
 		return err
 	}
 
+	first := 0
 	for i, p := range pools {
-		if train[0].Pool != i || train[p.Examples-1].Pool != i {
+		if poolOf(first) != i || poolOf(first+p.Examples-1) != i {
 			return fmt.Errorf("pool %d does not have the %d examples that it declares", i, p.Examples)
 		}
-		train = train[p.Examples:]
+		first += p.Examples
 	}
 	return nil
 }
@@ -167,7 +169,7 @@ func appendPools(b []byte, pools []Pool) []byte {
 // readPools reads the table of pools, which lies between the examples and the file's final hash (see FORMAT.md).
 func (h *header) readPools(data []byte) error {
 	from := h.poolsAt()
-	to := uint64(len(data) - hashSize)
+	to := uint64(len(data)-hashSize) - h.datasetsSize()
 	if from >= to || (to-from)%poolSize != 0 {
 		return errors.New("the table of pools is incomplete: truncated or damaged")
 	}

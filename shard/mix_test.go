@@ -105,7 +105,7 @@ func TestBadPoolsAreRefused(t *testing.T) {
 	}
 
 	bothInPool0 := []Example{{Tokens: []int32{1}}, {Tokens: []int32{1}}}
-	_, _, err := prepare(Info{Task: tasks.CausalLM, Vocab: 2, Blank: -1}, bothInPool0, []Pool{{1, 1}, {1, 1}})
+	_, err := indexExamples(Info{Task: tasks.CausalLM, Vocab: 2, Blank: -1}, bothInPool0, []Pool{{1, 1}, {1, 1}})
 	if want := "pool 1 does not have the 1 examples"; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("a pool without its example: %v; want %q", err, want)
 	}

@@ -13,7 +13,7 @@ type pick struct {
 	tokens   int    // length of the example
 }
 
-// span identifies the examples of a step or an evaluation: those at the positions [first, first+n).
+// span identifies the examples of a step: those at the positions [first, first+n).
 type span struct {
 	first    uint64
 	n        int
@@ -70,13 +70,6 @@ func (s *Set) lanePicks(dst []pick, p Sampler, step uint64, lane int) []pick {
 	}
 	return s.steps.batch(dst, sp, lane, p.MicroBatch, func(position uint64) pick {
 		return s.pick(position, s.example(p, position))
-	})
-}
-
-// evalPicks returns the examples of evaluation batch j. It uses dst's memory.
-func (s *Set) evalPicks(dst []pick, p Sampler, j int) []pick {
-	return s.evaluations.batch(dst, span{n: s.evalLen(p)}, j, p.evalRows(), func(k uint64) pick {
-		return s.pick(k, s.evalExample(int(k)))
 	})
 }
 

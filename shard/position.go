@@ -80,13 +80,6 @@ func intN(n int, high, low uint32) int {
 	return int(at)
 }
 
-// evalExample returns the k-th validation example to evaluate. The order is shuffled, so that
-// the first ones are a fair sample, but does not depend on the seed, so that jobs can be
-// compared.
-func (s *Set) evalExample(k int) int {
-	return s.Len() + EvalOrder(k, s.ValidationLen())
-}
-
 // EvalOrder returns the index of the k-th of n validation examples to be evaluated. The setting eval_examples
 // evaluates only a prefix of this order.
 func EvalOrder(k, n int) int {

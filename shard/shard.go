@@ -28,7 +28,8 @@ type Set struct {
 	hash    Hash
 	unmap   func() error
 
-	steps, evaluations sorter
+	steps     sorter
+	evaluated evaluated
 }
 
 // class is the range of a class's training examples.

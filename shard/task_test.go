@@ -128,7 +128,7 @@ func TestTheMaskNumbersTheSegments(t *testing.T) {
 		t.Errorf("%d labels are predicted, want 3; %d targets of %d, want none", b.Predicted(), len(b.Targets), b.TargetLen)
 	}
 
-	s.EvalBatch(b, p, 0) // The batch is reused for an example of one segment.
+	s.EvalBatch(b, p, 0, 0) // The batch is reused for an example of one segment.
 	if want := []int32{1, 1, 0, 0, 0, 0, 0, 0}; !slices.Equal(b.Mask[:8], want) || b.Predicted() != 1 {
 		t.Errorf("held out: mask %v, want %v", b.Mask[:8], want)
 	}
@@ -286,7 +286,7 @@ func TestTokenDropoutReplacesItsShare(t *testing.T) {
 		}
 	}
 
-	s.EvalBatch(&b, p, 0)
+	s.EvalBatch(&b, p, 0, 0)
 	if !slices.Equal(b.Tokens, plain.Tokens) {
 		t.Error("tokens of a validation example are blank")
 	}

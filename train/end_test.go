@@ -70,8 +70,8 @@ func TestEvaluationIsTheSameOnAnyNodes(t *testing.T) {
 			// Look at all nodes, because the first one that finishes the last step ends the job.
 			for _, m := range m {
 				for _, rec := range m.records {
-					if rec.EvalCounters != nil {
-						got[rec.Step] = *rec.EvalCounters
+					if rec.Eval != nil {
+						got[rec.Step] = rec.Eval.Counters
 					}
 				}
 			}

@@ -28,11 +28,11 @@ func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
 	mesh.Begin(step, evaluationRound)
 	sumCtx, cancel := t.liveness.untilStalled(ctx, memberTimeout)
 	defer cancel()
-	total, err := allreduce.SumCounters(sumCtx, mesh, local)
+	totals, err := allreduce.SumCounters(sumCtx, mesh, local...)
 	if err != nil {
 		return err
 	}
 
-	t.replica.setEvaluation(total)
+	t.replica.setEvaluation(totals)
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"carillon/allreduce"
+	"carillon/checkpoint"
 	"carillon/job"
 	"carillon/job/tasks"
 )
@@ -20,6 +21,10 @@ type Metrics struct {
 	TokensPerSecond float64  `json:"tokens_per_second"`
 	EvalLoss        *float64 `json:"eval_loss,omitempty"`     // mean over the target tokens of the validation set
 	EvalAccuracy    *float64 `json:"eval_accuracy,omitempty"` // a single-label classifier's accuracy on the validation set
+
+	// EvalLosses has the validation loss of each of the recipe's datasets, and then of its test_datasets, or nil for one without
+	// validation examples. It is empty if all of these are from one dataset.
+	EvalLosses []*float64 `json:"eval_losses,omitempty"`
 }
 
 // NewMetrics converts a step's Record, whose losses are totals, to Metrics, whose losses are means per token.
@@ -34,18 +39,26 @@ func NewMetrics(r Record) Metrics {
 	if r.Seconds > 0 {
 		m.TokensPerSecond = float64(m.Tokens) / r.Seconds
 	}
-	if r.EvalCounters != nil {
-		m.SetEvaluation(*r.EvalCounters)
+	if r.Eval != nil {
+		m.SetEvaluation(*r.Eval)
 	}
 
 	return m
 }
 
-// SetEvaluation sets the validation metrics, given the counters of the evaluation after the step.
-func (m *Metrics) SetEvaluation(c allreduce.Counters) {
-	m.EvalLoss = new(c.MeanLoss())
-	if accuracy, ok := c.Accuracy(); ok {
+// SetEvaluation sets the validation metrics, given the evaluation after the step.
+func (m *Metrics) SetEvaluation(e checkpoint.Eval) {
+	m.EvalLoss = new(e.Counters.MeanLoss())
+	if accuracy, ok := e.Counters.Accuracy(); ok {
 		m.EvalAccuracy = &accuracy
+	}
+
+	m.EvalLosses = nil
+	for i, c := range e.Datasets {
+		m.EvalLosses = append(m.EvalLosses, nil)
+		if c[allreduce.Tokens] > 0 {
+			m.EvalLosses[i] = new(c.MeanLoss())
+		}
 	}
 }
 

@@ -103,13 +103,13 @@ func (r *replica) uploaded(w []float32) {
 	r.server.publish(r.state, r.hash, nil)
 }
 
-// setEvaluation records the evaluation of the state.
-func (r *replica) setEvaluation(counters allreduce.Counters) {
+// setEvaluation records the evaluation of the state, given the counters of each dataset.
+func (r *replica) setEvaluation(datasets []allreduce.Counters) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	r.evaluated = r.state.Step
-	r.lastEval = checkpoint.Eval{Step: r.state.Step, Counters: counters}
+	r.lastEval = checkpoint.NewEval(r.state.Step, datasets)
 	r.changes.wake()
 }
 
@@ -152,7 +152,7 @@ func (r *replica) report() {
 		return
 	}
 	if eval.Step == rec.Step {
-		rec.EvalCounters = &eval.Counters
+		rec.Eval = &eval
 	}
 	r.reporter.Stepped(*rec)
 }

@@ -119,7 +119,7 @@ func TestUrgentCheckpointWaitsForItsEvaluation(t *testing.T) {
 		t.Error("the state is saved before its evaluation")
 	}
 
-	s.replica.setEvaluation(allreduce.Counters{})
+	s.replica.setEvaluation([]allreduce.Counters{{}})
 	if err := errors.Join(s.saveIfUrgent(0, 1), s.replaceState(stateAt(4)), s.saveIfUrgent(0, 1)); err != nil {
 		t.Fatal(err)
 	}

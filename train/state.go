@@ -39,9 +39,9 @@ func (s State) hexDigest() string {
 // Record is a node's report about a finished step.
 type Record struct {
 	StepInfo
-	Counters     allreduce.Counters  `json:"counters"`                // summed over all lanes
-	EvalCounters *allreduce.Counters `json:"eval_counters,omitempty"` // counters of the evaluation after this step, or nil
-	Norm         float64             `json:"norm"`                    // the mean gradient's norm, before clipping
+	Counters allreduce.Counters `json:"counters"`       // summed over all lanes
+	Eval     *checkpoint.Eval   `json:"eval,omitempty"` // the evaluation after this step, or nil
+	Norm     float64            `json:"norm"`           // the mean gradient's norm, before clipping
 }
 
 // StepInfo is the part of a Record that is written to metrics.jsonl unchanged. All nodes

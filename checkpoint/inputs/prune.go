@@ -29,7 +29,9 @@ type PruneOptions struct {
 // Object is an input in a store.
 type Object struct {
 	Key  string
-	Size int64 // in bytes
+	Size int64 // in bytes, with its chunks
+
+	chunks []string // the keys of a tokenized dataset's chunks
 }
 
 // Kind describes the type of the input, for messages.
@@ -97,8 +99,10 @@ func (n needs) unused(ctx context.Context, store objstore.Store) (all []Object, 
 		return nil, err
 	}
 
+	// The keys are sorted, so the objects of an input follow each other.
 	for _, key := range keys {
-		if n.inputs[key] {
+		input := inputOf(key)
+		if n.inputs[input] {
 			continue
 		}
 
@@ -106,8 +110,18 @@ func (n needs) unused(ctx context.Context, store objstore.Store) (all []Object, 
 		if err != nil {
 			return nil, err
 		}
-		if exists {
-			all = append(all, Object{Key: key, Size: size})
+		if !exists {
+			continue
+		}
+
+		if len(all) == 0 || all[len(all)-1].Key != input {
+			all = append(all, Object{Key: input})
+		}
+
+		o := &all[len(all)-1]
+		o.Size += size
+		if key != input {
+			o.chunks = append(o.chunks, key)
 		}
 	}
 	return all, nil
@@ -140,11 +154,14 @@ func announceAndRemove(ctx context.Context, store objstore.Store, unused []Objec
 
 	unused = slices.DeleteFunc(unused, func(o Object) bool { return n.inputs[o.Key] })
 	for _, o := range unused {
-		if err := checkAnnounced(ctx, store, announcement.key); err != nil {
-			return p, err
-		}
-		if err := removeAll(writeCtx, store, ReportKey(o.Key), o.Key); err != nil {
-			return p, err
+		// A manifest goes before its chunks, so that it never lists one that is missing.
+		for _, key := range slices.Concat([]string{o.Key}, o.chunks) {
+			if err := checkAnnounced(ctx, store, announcement.key); err != nil {
+				return p, err
+			}
+			if err := removeAll(writeCtx, store, ReportKey(key), key); err != nil {
+				return p, err
+			}
 		}
 		p.Removed = append(p.Removed, o)
 	}

@@ -2,6 +2,7 @@ package inputs
 
 import (
 	"errors"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -131,7 +132,7 @@ func testPruneKeepsWhatJobsNeed(t *testing.T, store objstore.Store) {
 
 	p, err := Prune(t.Context(), store, PruneOptions{Release: []job.ID{"abandoned"}})
 	if want := []job.ID{"again", "namesake", "queued", "running"}; err != nil || !slices.Equal(p.Holding, want) ||
-		!slices.Equal(p.Removed, dry.Removed) {
+		!reflect.DeepEqual(p.Removed, dry.Removed) {
 		t.Fatalf("%+v, %v; want the dry run's %v, and holds of %v", p, err, dry.Removed, want)
 	}
 

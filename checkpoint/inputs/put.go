@@ -31,11 +31,17 @@ func Stored(ctx context.Context, store objstore.Store, key string, size int64) (
 		return false, err
 	}
 
-	_, reported, err := stat(ctx, store, ReportKey(key))
+	reported, err := IsReported(ctx, store, key)
 	if err != nil {
 		return false, err
 	}
 	return !reported, nil
+}
+
+// IsReported reports whether an input is marked as damaged.
+func IsReported(ctx context.Context, store objstore.Store, key string) (bool, error) {
+	_, reported, err := stat(ctx, store, ReportKey(key))
+	return reported, err
 }
 
 // Put stores content, whose length is size, as an input, unless the store already has it. If the input was reported

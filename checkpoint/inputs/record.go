@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 
+	"carillon/checkpoint"
 	"carillon/job"
 	"carillon/objstore"
 )
@@ -36,11 +37,21 @@ const pruneDir = "_prune/"
 // These patterns match whole keys. A prefix such as "models/" would not identify an input, because a job may be named
 // "models" too, and its checkpoints would then have the same prefix.
 var (
-	inputKey = regexp.MustCompile(
-		`^(shards/[0-9a-f]{64}\.shard|inits/[0-9a-f]{64}\.safetensors|models/[0-9a-f]{64}\.json|models/pieces/[0-9a-f]{64})$`)
+	inputKey = regexp.MustCompile(`^(shards/[0-9a-f]{64}(\.json|/[0-9a-f]{64})` +
+		`|inits/[0-9a-f]{64}\.safetensors` +
+		`|models/[0-9a-f]{64}\.json|models/pieces/[0-9a-f]{64})$`)
 	holdKey         = regexp.MustCompile(`^[^_/][^/]*/holds/[^/]+$`)
 	announcementKey = regexp.MustCompile(`^` + pruneDir + `[^/]+$`)
 )
+
+// inputOf returns the key by which holds and announcements name the input that an object belongs to. The chunks of a tokenized
+// dataset belong to its manifest, even before that is stored. Any other object is an input by itself.
+func inputOf(key string) string {
+	if parts := strings.Split(key, "/"); len(parts) == 3 && parts[0] == "shards" {
+		return checkpoint.ShardKey(parts[1])
+	}
+	return key
+}
 
 func newHoldKey(id job.ID) string { return string(id) + "/holds/" + rand.Text() }
 func newAnnouncementKey() string  { return pruneDir + rand.Text() }

@@ -35,6 +35,8 @@ import (
 	"github.com/gofrs/flock"
 
 	"carillon/backend"
+	"carillon/checkpoint/shards"
+	"carillon/cluster/node"
 	"carillon/cluster/pki"
 	"carillon/cluster/spot"
 	"carillon/cluster/wire"
@@ -321,9 +323,9 @@ func (a *agent) trimCache(next wire.JobInfo) {
 	models := filepath.Join(dir, "models")
 	cache := diskcache.Cache{Dir: dir, More: []string{models, filepath.Join(a.cfg.Dir, "weights")}}
 
-	nextShard := filepath.Join(dir, next.DataHash+".shard")
+	nextShard := node.ShardPath(dir, next.DataHash)
 	nextModel := filepath.Join(models, next.Model)
-	if err := cache.Trim(diskcache.Limit{Size: a.cfg.CacheSize}, nextShard, nextModel); err != nil {
+	if err := cache.Trim(diskcache.Limit{Size: a.cfg.CacheSize}, nextShard, nextShard+shards.PartialSuffix, nextModel); err != nil {
 		a.log.Warn("cannot remove old files from the cache", "error", err)
 	}
 }

@@ -150,7 +150,7 @@ func (l *metricsLog) write(at int64, lines []train.Metrics, e checkpoint.Eval) e
 	var text bytes.Buffer
 	for _, m := range lines {
 		if m.Step == e.Step {
-			m.SetEvaluation(e.Counters)
+			m.SetEvaluation(e)
 		}
 		if err := json.NewEncoder(&text).Encode(m); err != nil {
 			return fmt.Errorf("step %d: %w", m.Step, err)

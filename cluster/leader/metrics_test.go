@@ -110,7 +110,7 @@ func TestMetricsLogRefusesAnotherFormat(t *testing.T) {
 
 func TestMetricsAreMeansPerToken(t *testing.T) {
 	r := record(1)
-	r.EvalCounters = &allreduce.Counters{2, 1, 3 << 20}
+	r.Eval = &checkpoint.Eval{Counters: allreduce.Counters{2, 1, 3 << 20}}
 	m := train.NewMetrics(r)
 	if m.Loss != 2.5 || m.TokensPerSecond != 8 || m.EvalLoss == nil || *m.EvalLoss != 1.5 {
 		t.Errorf("metrics %+v", m)

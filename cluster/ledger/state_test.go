@@ -211,7 +211,7 @@ func TestClaimFollowsHead(t *testing.T) {
 	s := applyAll(t, append(initialEntries(), Entry{Eval: &checkpoint.Eval{Step: 10}},
 		Entry{Claim: &Claim{Incarnation: 2, Generation: 1, Name: "0-4", Step: 4, BestSoFar: &best, Moved: true, Reason: "a bad disk"}})...)
 	j := s.Jobs["j"]
-	if j.Generation != 1 || j.LastCheckpoint.Name != "0-4" || j.LastCheckpoint.Step != 4 || j.BestSoFar != best {
+	if j.Generation != 1 || j.LastCheckpoint.Name != "0-4" || j.LastCheckpoint.Step != 4 || !reflect.DeepEqual(j.BestSoFar, best) {
 		t.Errorf("the job is %+v", j)
 	}
 	if !strings.Contains(j.WentBack, "a bad disk") || !strings.Contains(j.WentBack, "6 STEPS ARE LOST") {

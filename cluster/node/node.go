@@ -26,11 +26,10 @@ import (
 
 	"carillon/backend"
 	"carillon/checkpoint"
-	"carillon/checkpoint/inputs"
+	"carillon/checkpoint/shards"
 	"carillon/cluster/pki"
 	"carillon/cluster/wire"
 	"carillon/internal/diskcache"
-	"carillon/internal/diskspace"
 	"carillon/internal/watchdog"
 	"carillon/job"
 	"carillon/job/recipe"
@@ -321,6 +320,9 @@ func (n *node) awaitJobInfo(ctx context.Context, isSufficient func(wire.JobInfo)
 	}
 }
 
+// ShardPath returns where a node with this cache directory keeps the tokenized dataset with a hash in hex.
+func ShardPath(cache, hash string) string { return filepath.Join(cache, hash+".shard") }
+
 // fetchShard opens the tokenized data in the cache. If it is missing or damaged there, it
 // is fetched from the store, and verified before it is kept.
 func (n *node) fetchShard(ctx context.Context, store objstore.Store, hash string) (*shard.Set, error) {
@@ -328,37 +330,25 @@ func (n *node) fetchShard(ctx context.Context, store objstore.Store, hash string
 		return nil, err
 	}
 
-	path := filepath.Join(n.cfg.Cache, hash+".shard")
-	s, err := shard.OpenAs(path, hash)
-	if err == nil {
-		diskcache.Touch(path)
-		return s, nil
-	}
-	if !errors.Is(err, os.ErrNotExist) {
-		n.log.Warn("cannot use the shard in the cache; fetching it again", "error", err)
-	}
+	path := ShardPath(n.cfg.Cache, hash)
+	diskcache.Touch(path)
 
-	key := checkpoint.ShardKey(hash)
-	counted := objstore.Counted(store, func(bytes int) { n.report.activity.Add(int64(bytes)) })
-	r, object, err := counted.Get(ctx, key, 0, -1)
-	if err != nil {
-		return nil, fmt.Errorf("fetch shard %.16s from the store: %w", hash, err)
-	}
-	defer r.Close()
+	// A shard that is in the cache has no progress.
+	endActivity := func() {}
+	defer func() { endActivity() }()
 
-	endActivity := n.report.activity.Begin("fetching the data", 0, object.Size)
-	defer endActivity()
+	_, statErr := os.Stat(path)
+	wasCached := statErr == nil
 
-	if err := diskspace.Check(n.cfg.Cache, object.Size); err != nil {
-		return nil, fmt.Errorf("fetch %s from the store: %w", key, err)
-	}
-
-	s, err = shard.Receive(path, hash, r)
-	if errors.Is(err, shard.ErrDamaged) {
-		err = inputs.ReportDamage(ctx, store, key, err)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("fetch %s from the store: %w", key, err)
-	}
-	return s, nil
+	reported := int64(0)
+	return shards.Fetch(ctx, store, hash, path, func(done, total int64) {
+		if done == 0 && wasCached {
+			n.log.Warn("the shard in the cache is damaged; fetching it again", "path", path)
+		}
+		if done == 0 {
+			endActivity = n.report.activity.Begin("fetching the data", 0, total)
+		}
+		n.report.activity.Add(done - reported)
+		reported = done
+	})
 }

@@ -28,7 +28,6 @@ type Column struct {
 	strings int            // number of string values
 	lists   int            // number of list values, including lists written as strings
 	counts  map[string]int // occurrences of each string, number or boolean
-	size    int            // total size of the keys of counts, in bytes
 	words   int            // total number of words in the counted values
 
 	numbers int             // number of numeric values
@@ -137,7 +136,7 @@ func (c *Column) add(value any, r records.Record, row int) {
 	if cell == "" {
 		return
 	}
-	c.count(cell)
+	c.counts[cell]++
 	c.words += countWords(cell)
 
 	if x, ok := r.Number(c.Name); ok {
@@ -147,24 +146,6 @@ func (c *Column) add(value any, r records.Record, row int) {
 		if x == -1 {
 			c.minusOnes = append(c.minusOnes, row)
 		}
-	}
-}
-
-// count adds one occurrence of a value to c.counts. The texts of a large dataset may be in a memory-mapped file,
-// and using them as keys would make map lookups read from all over the disk. So once the keys total 32 MiB, a long
-// text is counted under an in-memory copy of its first 64 bytes.
-func (c *Column) count(cell string) {
-	const (
-		large     = 32 << 20
-		prefixLen = 64
-	)
-	if c.size > large && len(cell) > prefixLen {
-		cell = strings.Clone(cell[:prefixLen])
-	}
-
-	c.counts[cell]++
-	if c.counts[cell] == 1 {
-		c.size += len(cell)
 	}
 }
 

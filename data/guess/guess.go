@@ -242,7 +242,7 @@ func (t *table) usualType(d job.Dataset) (string, error) {
 	s, _ := schema.New(d, t.records) // schema.Usual has checked that the type fits.
 	output := t.column(s.Output())
 	prefersHead := t.Base == tasks.Encoder || t.Task.HasHead() || (typ == schema.TypeSeq2Seq && t.Base != tasks.EncoderDecoder)
-	if output != nil && output.isTarget() && prefersHead {
+	if output != nil && output.isTarget() && prefersHead && typ != schema.TypePretokenized {
 		return "", nil
 	}
 	return typ, t.checkNoLabel(d, s)
@@ -403,9 +403,9 @@ func (t *table) typeWithoutOutput() (string, error) {
 	return "", errNothingToPredict
 }
 
-// isForTables reports whether a record type can be read from arbitrary columns. Conversations cannot.
+// isForTables reports whether a record type can be read from arbitrary columns. Conversations and token ids cannot.
 func isForTables(typ string) bool {
-	return !slices.Contains([]string{schema.TypeMessages, "chat_template", schema.TypeShareGPT}, typ)
+	return !slices.Contains([]string{schema.TypeMessages, "chat_template", schema.TypeShareGPT, schema.TypePretokenized}, typ)
 }
 
 // generates reports whether records of this type train a model to generate an answer to a prompt.

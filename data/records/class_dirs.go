@@ -3,6 +3,7 @@ package records
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -23,13 +24,14 @@ var unlabeledDirs = []string{"unsup", "unlabeled", "unlabelled"}
 type classDirs struct {
 	file           *File
 	root, encoding string
-	texts          []string // the unread files, as CLASS/NAME
+	texts          []string // the files that are still to be read, as CLASS/NAME
+	unread         []string // the files that are no records
 }
 
 // openClassDirs returns a reader for the directory d.Path, or nil if the directory is not organized by class. At
 // least two subdirectories must contain text files. The top level may contain text files too, such as a README.txt,
 // but fewer than the subdirectories. It must not contain other data files.
-func openClassDirs(d job.Dataset, entries []fs.DirEntry) (rowReader, error) {
+func openClassDirs(d job.Dataset, entries []fs.DirEntry) (*classDirs, error) {
 	topTexts, subdirs, others := sortEntries(d.Path, entries)
 	if d.DsType != "" || slices.ContainsFunc(others, IsFileName) {
 		return nil, nil
@@ -63,6 +65,7 @@ func openClassDirs(d job.Dataset, entries []fs.DirEntry) (rowReader, error) {
 	}
 
 	c.file.note("each file is a record, and the name of its directory is its label")
+	c.unread = unread
 	if len(unread) > 0 {
 		c.file.note("not read, because only the text files in the class directories are: %s", firstAndCount(unread))
 	}
@@ -103,6 +106,17 @@ func inDir(subdir string, names []string) (paths []string) {
 		paths = append(paths, path.Join(subdir, name))
 	}
 	return paths
+}
+
+// eachFile calls visit for each text. It writes what else decides the records to description.
+func (c *classDirs) eachFile(description io.Writer, visit func(name string, c content) error) error {
+	fmt.Fprintf(description, "%q %q\n", c.file.Name, c.unread)
+	for _, name := range c.texts {
+		if err := visit(name, regularFile(filepath.Join(c.root, name))); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 var classColumns = []string{"file", "text", "label"}

@@ -13,27 +13,30 @@ import (
 	"carillon/job"
 )
 
-func newCSV(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
-	text, err := readText(r)
-	if err != nil {
-		return nil, err
-	}
+func newCSV(f *File, _ *bufio.Reader, d job.Dataset) (rowReader, error) {
+	text := f.text
+	start := text.start()
 
 	// The commas between an object's fields would pass for delimiters.
-	if d.DsType == "" && d.Delimiter == "" && startOfJSON.MatchString(text) {
+	if d.DsType == "" && d.Delimiter == "" && startOfJSON.MatchString(start) {
 		err := fmt.Errorf("%s:1: this is JSON, not CSV: rename the file to .json, or set ds_type: json", f.Name)
 		return nil, job.FixableInDataset(err, "ds_type", "json")
 	}
 
 	// A first line such as "sep=;" tells Excel the delimiter.
-	first, rest, _ := strings.Cut(text, "\n")
+	first, _, _ := strings.Cut(start, "\n")
 	if len(first) == len("sep=;") && strings.HasPrefix(first, "sep=") {
-		text = "\n" + rest
+		text = text.changed(func(number int, line string) string {
+			if number == 1 {
+				return "\n"
+			}
+			return line
+		})
 		d.Delimiter = cmp.Or(d.Delimiter, first[len("sep="):])
 	}
 
 	if d.Delimiter == "" {
-		d.Delimiter = csvDelimiter(text)
+		d.Delimiter = csvDelimiter(text.start())
 		if d.Delimiter != "," {
 			f.note("the columns are separated by %s", delimiterName(d.Delimiter))
 		}
@@ -42,34 +45,13 @@ func newCSV(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 	return newDelimited(f, text, d)
 }
 
-func newTSV(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
-	text, err := readText(r)
-	if err != nil {
-		return nil, err
-	}
-
+func newTSV(f *File, _ *bufio.Reader, d job.Dataset) (rowReader, error) {
 	d.Delimiter = cmp.Or(d.Delimiter, "\t")
-	return newDelimited(f, text, d)
-}
-
-// readText returns the rest of a file, with \n at the ends of its lines.
-func readText(r *bufio.Reader) (string, error) {
-	var b strings.Builder
-	_, err := r.WriteTo(&b)
-	return withNewlines(b.String()), err
-}
-
-// withNewlines converts the line endings of a text to \n.
-func withNewlines(text string) string {
-	// Excel's "CSV (Macintosh)" ends its lines with \r alone.
-	if !strings.Contains(text, "\n") {
-		return strings.ReplaceAll(text, "\r", "\n")
-	}
-	return strings.ReplaceAll(text, "\r\n", "\n")
+	return newDelimited(f, f.text, d)
 }
 
 // newDelimited returns the table in a text whose cells are separated by d.Delimiter.
-func newDelimited(f *File, text string, d job.Dataset) (*table, error) {
+func newDelimited(f *File, text text, d job.Dataset) (*table, error) {
 	isLongDelimiter := utf8.RuneCountInString(d.Delimiter) > 1
 	var rows rowSource
 	switch {
@@ -92,7 +74,7 @@ func newDelimited(f *File, text string, d job.Dataset) (*table, error) {
 
 // csvRows reads CSV as specified in RFC 4180. Like pandas, it also accepts quotes inside an unquoted cell. If quote
 // is "", the quote character is detected.
-func csvRows(f *File, text, delimiter, quote string) (rowSource, error) {
+func csvRows(f *File, text text, delimiter, quote string) (rowSource, error) {
 	if quote == "" {
 		quote = detectQuote(text, delimiter)
 		if quote != doubleQuote {
@@ -119,10 +101,9 @@ func csvRows(f *File, text, delimiter, quote string) (rowSource, error) {
 // tsvRows reads tab-separated values. In IANA's definition quotes are ordinary text, but pandas and Excel quote
 // cells as in CSV. tsvRows interprets quotes as CSV does if all of them are valid CSV. There is one exception: if all
 // lines have the same number of tabs, and interpreting the quotes would merge cells or lines, the quotes are text.
-func tsvRows(f *File, text string) rowSource {
+func tsvRows(f *File, text text) rowSource {
 	plain := splitRows(text, "\t")
-	hasQuotedCell := strings.HasPrefix(text, `"`) || strings.Contains(text, "\t\"") || strings.Contains(text, "\n\"")
-	if !hasQuotedCell {
+	if text.countCellsStartingWith(doubleQuote, "\t") == 0 {
 		return plain
 	}
 
@@ -139,7 +120,7 @@ func tsvRows(f *File, text string) rowSource {
 }
 
 // splitRows splits each line that is not empty at every delimiter.
-func splitRows(text, delimiter string) rowSource {
+func splitRows(text text, delimiter string) rowSource {
 	return lineRows(text, func(line string) []string {
 		if line == "" {
 			return nil
@@ -150,12 +131,11 @@ func splitRows(text, delimiter string) rowSource {
 
 // quotedRows reads CSV whose delimiter and quote are single characters. It treats misplaced quotes as text, so use
 // checkQuotes to find them.
-func quotedRows(text, delimiter, quote string) rowSource {
+func quotedRows(text text, delimiter, quote string) rowSource {
 	swap := quoteSwapper(quote)
-	text = swap(text)
 
 	return func() rowCursor {
-		r := newCSVReader(text, delimiter)
+		r := newCSVReader(text, delimiter, quote)
 		r.LazyQuotes = true
 
 		return func() (row, bool) {
@@ -175,8 +155,8 @@ func quotedRows(text, delimiter, quote string) rowSource {
 }
 
 // checkQuotes counts the records with a quote inside an unquoted cell. Any other violation of RFC 4180 is an error.
-func checkQuotes(text, delimiter, quote string) (bareQuotes int, err error) {
-	r := newCSVReader(quoteSwapper(quote)(text), delimiter)
+func checkQuotes(text text, delimiter, quote string) (bareQuotes int, err error) {
+	r := newCSVReader(text, delimiter, quote)
 	r.ReuseRecord = true
 
 	for {
@@ -193,13 +173,16 @@ func checkQuotes(text, delimiter, quote string) (bareQuotes int, err error) {
 }
 
 // isStrictCSV reports whether all quotes of a text are as RFC 4180 says.
-func isStrictCSV(text, delimiter, quote string) bool {
+func isStrictCSV(text text, delimiter, quote string) bool {
 	bareQuotes, err := checkQuotes(text, delimiter, quote)
 	return err == nil && bareQuotes == 0
 }
 
-func newCSVReader(text, delimiter string) *csv.Reader {
-	r := csv.NewReader(strings.NewReader(text))
+// newCSVReader returns a reader whose cells have the quote and the double quote exchanged.
+func newCSVReader(text text, delimiter, quote string) *csv.Reader {
+	swap := quoteSwapper(quote)
+
+	r := csv.NewReader(text.changed(func(_ int, line string) string { return swap(line) }).reader())
 	r.Comma, _ = utf8.DecodeRuneInString(delimiter)
 	// Accept any number of cells here. table.check later rejects a row of the wrong width as one bad record, so that
 	// the rest of the file can still be read.

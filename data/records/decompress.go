@@ -15,7 +15,7 @@ import (
 // the zstd program.
 const maxWindow = 128 << 20
 
-// maxExpansion is the largest accepted compression ratio. A dataset is kept in memory, so a small file must not
+// maxExpansion is the largest accepted compression ratio. A dataset is copied to the disk, so a small file must not
 // expand to a huge one. Ordinary text compresses to a tenth at best.
 const maxExpansion = 200
 

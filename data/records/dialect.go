@@ -39,9 +39,10 @@ func newSample(text, delimiter string) sample {
 		text = text[:strings.LastIndexByte(text[:bufferSize], '\n')+1]
 	}
 
-	rows := splitRows(text, delimiter)
+	lines := textOf(text)
+	rows := splitRows(lines, delimiter)
 	if len(delimiter) == 1 {
-		quoted := quotedRows(text, delimiter, detectQuote(text, delimiter))
+		quoted := quotedRows(lines, delimiter, detectQuote(lines, delimiter))
 
 		// Between tabs, quotes may be ordinary text, so interpret them only if that fits more rows.
 		if delimiter != "\t" || fitOf(quoted) > fitOf(rows) {
@@ -137,11 +138,8 @@ const (
 
 // detectQuote returns the quote character of a table. It prefers the double quote, because a single quote may be an
 // apostrophe. The single quote wins if the table is valid only with it, or is valid with both and many cells begin with it.
-func detectQuote(text, delimiter string) string {
-	opened := strings.Count(text, "\n"+singleQuote) + strings.Count(text, delimiter+singleQuote)
-	if strings.HasPrefix(text, singleQuote) {
-		opened++
-	}
+func detectQuote(text text, delimiter string) string {
+	opened := text.countCellsStartingWith(singleQuote, delimiter)
 
 	isRegularWith := func(quote string) bool {
 		return isStrictCSV(text, delimiter, quote) && fitOf(quotedRows(text, delimiter, quote)) == 1

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"fmt"
+	"io"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -16,7 +17,7 @@ import (
 	"golang.org/x/text/encoding/simplifiedchinese"
 	"golang.org/x/text/encoding/traditionalchinese"
 
-	"carillon/internal/spill"
+	"carillon/data/cache"
 )
 
 const byteOrderMark = "\xEF\xBB\xBF"
@@ -31,9 +32,9 @@ const (
 
 // toUTF8 returns the text of a file in UTF-8, without a byte order mark.
 //
-// If encoding is "", it is detected. toUTF8 appends a function that frees its buffer to cleanup, which the caller
-// must close after reading the text.
-func toUTF8(f *File, r *bufio.Reader, encoding string, detect detection, cleanup *closers) (*bufio.Reader, error) {
+// r reads the decompressed content of file. If encoding is "", it is detected. With detectLegacy, toUTF8 also sets f.text. It
+// appends a function that frees its copy of the text to cleanup, which the caller must close after reading the text.
+func toUTF8(f *File, file *io.SectionReader, r *bufio.Reader, encoding string, detect detection, cleanup *closers) (*bufio.Reader, error) {
 	if encoding == "" {
 		var err error
 		if encoding, err = encodingOfStart(f, r); err != nil {
@@ -42,25 +43,58 @@ func toUTF8(f *File, r *bufio.Reader, encoding string, detect detection, cleanup
 	}
 
 	if encoding != "" || detect == detectLegacy {
-		data, free, err := spill.ReadAll(r)
+		if _, compression := cutCompression(f.Name); compression != "" {
+			decompressed := &cache.TempFile{}
+			*cleanup = append(*cleanup, decompressed.Close)
+			if _, err := r.WriteTo(decompressed); err != nil {
+				return nil, err
+			}
+			file = decompressed.Reader()
+		}
+
+		whole, err := decodeFile(f, file, encoding)
 		if err != nil {
 			return nil, err
 		}
-		*cleanup = append(*cleanup, free)
 
-		data, err = decode(f, data, encoding)
-		if err != nil {
-			return nil, err
-		}
-		r = bufio.NewReaderSize(bytes.NewReader(data), bufferSize)
-	}
-
-	if startsWith(r, byteOrderMark) {
+		f.text = textOfFile(f, whole)
+		r = bufio.NewReaderSize(whole, bufferSize)
+	} else if startsWith(r, byteOrderMark) {
 		_, _ = r.Discard(len(byteOrderMark)) // The bytes are buffered, so this cannot fail.
 	}
 
 	_, err := r.Peek(1)
 	return r, emptyAtEOF(f.Name, err)
+}
+
+// decodeFile returns the content of a file as decode does, and without a byte order mark. A file in UTF-8 stays on disk.
+func decodeFile(f *File, file *io.SectionReader, encoding string) (*io.SectionReader, error) {
+	from := func(offset int64) *io.SectionReader { return io.NewSectionReader(file, offset, file.Size()-offset) }
+
+	isUTF8 := false
+	if namesUTF8 := strings.HasPrefix(without(strings.ToLower(encoding), "-_"), "utf8"); encoding == "" || namesUTF8 {
+		count, err := countUTF8(from(0))
+		if err != nil {
+			return nil, err
+		}
+		isUTF8 = count.invalid == 0 || (count.isMostlyValid() && !namesUTF8)
+	}
+
+	if !isUTF8 {
+		data, err := io.ReadAll(from(0))
+		if err != nil {
+			return nil, err
+		}
+		if data, err = decode(f, data, encoding); err != nil {
+			return nil, err
+		}
+		file = io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data)))
+	}
+
+	if startsWith(bufio.NewReader(from(0)), byteOrderMark) {
+		return from(int64(len(byteOrderMark))), nil
+	}
+	return from(0), nil
 }
 
 func startsWith(r *bufio.Reader, text string) bool {
@@ -102,7 +136,10 @@ func decode(f *File, data []byte, encoding string) ([]byte, error) {
 	if encoding != "" {
 		return decodeAs(f, data, encoding)
 	}
-	if isMostlyUTF8(data) {
+
+	var count utf8Count
+	count.add(data)
+	if count.isMostlyValid() {
 		return data, nil
 	}
 
@@ -179,24 +216,48 @@ func decodeAs(f *File, data []byte, name string) ([]byte, error) {
 	return text, nil
 }
 
-// isMostlyUTF8 reports whether data has at least as many valid multi-byte characters as invalid bytes.
-func isMostlyUTF8(data []byte) bool {
-	if utf8.Valid(data) {
-		return true
-	}
+// utf8Count counts the characters beyond ASCII in a text.
+type utf8Count struct {
+	multiByte int // valid characters
+	invalid   int // bytes
+}
 
-	var multiByte, invalid int
-	for len(data) > 0 {
-		r, n := utf8.DecodeRune(data)
-		if n > 1 {
-			multiByte++
-		} else if r == utf8.RuneError {
-			invalid++
+func (c utf8Count) isMostlyValid() bool { return c.multiByte >= c.invalid }
+
+func (c *utf8Count) add(data []byte) {
+	for at := 0; at < len(data); at++ {
+		if data[at] < utf8.RuneSelf {
+			continue
 		}
-		data = data[n:]
-	}
 
-	return multiByte >= invalid
+		_, size := utf8.DecodeRune(data[at:])
+		if size == 1 {
+			c.invalid++
+		} else {
+			c.multiByte++
+			at += size - 1
+		}
+	}
+}
+
+func countUTF8(in io.Reader) (count utf8Count, _ error) {
+	r := bufio.NewReaderSize(in, bufferSize)
+	for {
+		block, err := r.Peek(bufferSize)
+		if err != nil {
+			count.add(block)
+			return count, notEOF(err)
+		}
+
+		// Leave the last character, which may be incomplete, for the next block.
+		end := len(block) - 1
+		for end > len(block)-utf8.UTFMax && !utf8.RuneStart(block[end]) {
+			end--
+		}
+
+		count.add(block[:end])
+		_, _ = r.Discard(end) // The bytes are buffered, so this cannot fail.
+	}
 }
 
 // isWestern reports whether data looks like text in the Latin alphabet: most bytes beyond ASCII stand alone or in

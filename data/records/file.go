@@ -16,7 +16,11 @@ type File struct {
 
 	GuessedEncoding bool // the file is not Unicode, and was assumed to be Windows-1252
 
-	textUnit     textUnit
+	textUnit textUnit
+	isWanted func() bool // whether the next record must be parsed
+	text     text        // the whole text, for the formats that may be tables
+	readErr  error       // the error that has ended a pass over text
+
 	decimalMarks map[string]byte   // tables only: '.' or ',' by column; 0 if a column has both
 	units        map[string]string // tables only: the currency or percent sign of each column, or ""
 }
@@ -28,23 +32,16 @@ func (f *File) note(format string, args ...any) {
 	}
 }
 
-// Notes returns the notes of the files that the rows come from. Each note appears once, prefixed with the name of
-// the first file that has it.
-func Notes(rows []Record) (notes []string) {
+// Notes returns the notes of some files. Each note appears once, prefixed with the name of the first file that has it.
+func Notes(files []*File) (notes []string) {
 	var distinct []string              // the notes, in the order of their first appearance
 	filesWith := map[string][]string{} // the names of the files, by note
-	seen := map[*File]bool{}
-	for _, r := range rows {
-		if r.File == nil || seen[r.File] {
-			continue
-		}
-		seen[r.File] = true
-
-		for _, note := range r.File.Notes {
+	for _, f := range files {
+		for _, note := range f.Notes {
 			if filesWith[note] == nil {
 				distinct = append(distinct, note)
 			}
-			filesWith[note] = append(filesWith[note], r.File.Name)
+			filesWith[note] = append(filesWith[note], f.Name)
 		}
 	}
 
@@ -52,6 +49,16 @@ func Notes(rows []Record) (notes []string) {
 		notes = append(notes, firstAndCount(filesWith[note])+": "+note)
 	}
 	return notes
+}
+
+// FilesOf returns the files that the rows come from.
+func FilesOf(rows []Record) (files []*File) {
+	for _, r := range rows {
+		if r.File != nil && !slices.Contains(files, r.File) {
+			files = append(files, r.File)
+		}
+	}
+	return files
 }
 
 // firstAndCount abbreviates a list of files, as in "a.csv and 2 more files".

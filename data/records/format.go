@@ -21,7 +21,7 @@ type fileFormat struct {
 
 // opener returns a reader for the records in a file. Closing the io.Closer frees the decompressor, but does not close
 // the input.
-type opener func(f *File, in io.Reader, d job.Dataset) (rowReader, io.Closer, error)
+type opener func(f *File, in *io.SectionReader, d job.Dataset) (rowReader, io.Closer, error)
 
 const (
 	tableKeys = "columns header delimiter quotechar encoding"
@@ -85,7 +85,7 @@ func cutCompression(name string) (inner, compression string) {
 
 // Extension returns the extension of a file's format, in lower case: .csv for a.CSV.gz.
 func Extension(name string) string {
-	inner, _ := cutCompression(name)
+	inner, _ := cutCompression(job.BaseName(name))
 	return strings.ToLower(filepath.Ext(inner))
 }
 

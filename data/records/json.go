@@ -18,10 +18,12 @@ type jsonLinesReader struct {
 	lineReader
 	expected string // a hint that is appended to parse errors
 	order    keyOrder
+	isWanted func() bool
 }
 
 func newJSONLines(f *File, r *bufio.Reader, _ job.Dataset) (rowReader, error) {
-	return &jsonLinesReader{lineReader: lineReader{name: f.Name, r: r}, expected: "expected one JSON object per line"}, nil
+	lines := lineReader{name: f.Name, r: r}
+	return &jsonLinesReader{lineReader: lines, expected: "expected one JSON object per line", isWanted: f.isWanted}, nil
 }
 
 func (j *jsonLinesReader) next() (Record, error) {
@@ -46,6 +48,11 @@ func (j *jsonLinesReader) record() (Record, error) {
 		}
 		if len(bytes.TrimSpace(line)) == 0 {
 			continue
+		}
+
+		// The first object is always parsed, because it may show that the file has another format.
+		if j.order != nil && !j.isWanted() && !mayNest(line) {
+			return Record{}, nil
 		}
 
 		fields, err := ParseObject(line)

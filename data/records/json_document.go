@@ -25,7 +25,9 @@ func newJSONObjects(f *File, l lineReader, d job.Dataset) (rowReader, error) {
 		return recordsOfDocument(f, document, d.Field)
 	}
 
-	lines := &jsonLinesReader{lineReader: l, expected: "expected an array of objects, or one object per line; " + pandasHint}
+	const expected = "expected an array of objects, or one object per line; " + pandasHint
+
+	lines := &jsonLinesReader{lineReader: l, expected: expected, isWanted: f.isWanted}
 	first, err := lines.record()
 	if err == nil && lines.onlySpaceFollows() {
 		return recordsOfDocument(f, first, d.Field)

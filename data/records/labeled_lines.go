@@ -66,7 +66,7 @@ func findLineLayout(start string, d job.Dataset) (_ lineLayout, ok bool) {
 func (l lineLayout) fits(text string) bool {
 	const enoughLines = 10
 
-	rows := slices.Collect(l.rows(text).all)
+	rows := slices.Collect(l.rows(textOf(text)).all)
 	labels := map[string]bool{}
 	labeled := 0
 	sentences := 0
@@ -89,7 +89,7 @@ func (l lineLayout) fits(text string) bool {
 }
 
 // rows returns the text and the label of each line that is not blank. A line without a label has one cell.
-func (l lineLayout) rows(text string) rowSource {
+func (l lineLayout) rows(text text) rowSource {
 	return lineRows(text, func(line string) []string {
 		if isBlank(line) {
 			return nil
@@ -134,7 +134,7 @@ func (l lineLayout) cut(line string) (label, text string) {
 }
 
 // table returns the lines of a text as a table with the columns text and label.
-func (l lineLayout) table(f *File, text string, d job.Dataset) (*table, error) {
+func (l lineLayout) table(f *File, text text, d job.Dataset) (*table, error) {
 	if d.QuoteChar != "" || d.Columns != nil {
 		return nil, fmt.Errorf("%s: columns and quotechar have no effect on lines with a label: leave them out, or set only delimiter",
 			f.Name)

@@ -1,6 +1,7 @@
 package records
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 
@@ -18,6 +19,34 @@ var nestings = []struct {
 	{path: []string{"qas"}, required: "answers"},                // the same with other names, as in CMRC
 	{path: []string{"instances"}, required: "output"},           // Self-Instruct
 }
+
+// startsNesting reports whether a field of this name may hold several examples.
+func startsNesting(field string) bool {
+	for _, n := range nestings {
+		if n.path[0] == field {
+			return true
+		}
+	}
+	return false
+}
+
+// mayNest reports whether a JSON object may hold several examples, without parsing it.
+func mayNest(object []byte) bool {
+	for _, key := range nestedLists {
+		if bytes.Contains(object, key) {
+			return true
+		}
+	}
+	return false
+}
+
+// nestedLists are the distinct keys of the innermost lists of the nestings, with their closing quotes.
+var nestedLists = func() (keys [][]byte) {
+	for _, n := range nestings {
+		keys = append(keys, []byte(n.path[len(n.path)-1]+`"`))
+	}
+	return slices.CompactFunc(keys, bytes.Equal)
+}()
 
 // unnester flattens the records that match one of the nestings, so that each example becomes a record.
 type unnester struct {

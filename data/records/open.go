@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -18,47 +17,61 @@ import (
 
 // dataFile is one file of a dataset.
 type dataFile struct {
-	name string // the name for errors, relative to the dataset's directory
-	open func() (io.ReadCloser, error)
+	name    string // the name for errors, relative to the dataset's directory
+	content content
 
 	// classes is set instead of the other fields if the dataset is a directory with one subdirectory per class.
-	classes rowReader
+	classes *classDirs
+}
+
+// wildcards are the characters that make a path a pattern.
+const wildcards = "*?["
+
+var (
+	errDoubleStar = errors.New("** is not supported: expected one * for each directory level")
+	errNoMatch    = errors.New("no file matches this pattern")
+)
+
+func explainPattern(err error) error {
+	return fmt.Errorf("%w: expected a ] after each [, or \\[ for a plain [", err)
 }
 
 // schemeHints tell the user what to write instead of a URL, by the URL's scheme.
 var schemeHints = map[string]string{
-	"s3":    "copy the files here and give their path",
 	"hf":    "for a dataset of the Hugging Face Hub give its name, USER/NAME",
 	"http":  "download the file and give its path",
 	"https": "download the file and give its path",
 	"file":  "give only the path",
 }
 
-// findFiles returns the files of a dataset. d.Path may be a file, a directory, a glob pattern or a dataset on the
-// Hugging Face Hub. The name of an existing file is never treated as a pattern.
-func findFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFile, error) {
+// findFiles returns the files of a dataset. d.Path may be a file, a directory, a glob pattern, any of these in an S3
+// bucket, or a dataset on the Hugging Face Hub. The name of an existing file is never treated as a pattern.
+func findFiles(ctx context.Context, client hub.Client, d job.Dataset, progress Progress) ([]dataFile, error) {
+	isS3 := job.IsInS3(d.Path)
 	info, statErr := os.Stat(d.Path)
 	exists := statErr == nil
 
 	if name, ok := client.NameInURL(d.Path); ok && !exists && !IsFileName(d.Path) {
 		return nil, fmt.Errorf("this is a URL; give the dataset's name, %s", name)
 	}
-	if scheme, _, found := strings.Cut(d.Path, "://"); found {
+	if scheme, _, found := strings.Cut(d.Path, "://"); found && !isS3 {
 		hint := cmp.Or(schemeHints[scheme], "expected a file, a directory or a pattern such as data/*.jsonl")
 		return nil, fmt.Errorf("%s:// is not supported: %s", scheme, hint)
 	}
 
-	isLocal := exists || strings.ContainsAny(d.Path, "*?[")
+	isPath := exists || isS3 || strings.ContainsAny(d.Path, wildcards)
 	switch {
-	case isLocal && d.SplitName() != "train":
+	case isPath && d.SplitName() != "train":
 		return nil, fmt.Errorf("split: %s; only Hub datasets have splits other than train: name the split's files in path", d.Split)
-	case isLocal && d.Name != "":
+	case isPath && d.Name != "":
 		return nil, fmt.Errorf("name: %s; only Hub datasets have configurations: leave it out", d.Name)
+	case isS3:
+		return s3Files(ctx, d, progress)
 	case exists && info.IsDir():
 		return dirFiles(d)
 	case exists:
 		return []dataFile{localFile(filepath.Dir(d.Path), d.Path)}, nil
-	case isLocal:
+	case isPath:
 		return matchingFiles(d.Path)
 	}
 
@@ -95,10 +108,7 @@ func localFile(root, path string) dataFile {
 		name = path
 	}
 
-	return dataFile{
-		name: filepath.ToSlash(name),
-		open: func() (io.ReadCloser, error) { return os.Open(path) },
-	}
+	return dataFile{name: filepath.ToSlash(name), content: localContent(path)}
 }
 
 // looksLikeHubName reports whether a path has the form of a dataset name on the Hugging Face Hub: USER/NAME.
@@ -111,22 +121,22 @@ func looksLikeHubName(path string) bool {
 // match hidden files.
 func matchingFiles(pattern string) ([]dataFile, error) {
 	if strings.Contains(pattern, "**") {
-		return nil, errors.New("** is not supported: expected one * for each directory level")
+		return nil, errDoubleStar
 	}
 
 	paths, err := filepath.Glob(pattern)
 	if err != nil {
-		return nil, fmt.Errorf("%w: expected a ] after each [, or \\[ for a plain [", err)
+		return nil, explainPattern(err)
 	}
 	if !strings.HasPrefix(filepath.Base(pattern), ".") {
 		paths = slices.DeleteFunc(paths, func(p string) bool { return strings.HasPrefix(filepath.Base(p), ".") })
 	}
 	if len(paths) == 0 {
-		return nil, errors.New("no file matches this pattern")
+		return nil, errNoMatch
 	}
 	slices.Sort(paths)
 
-	root := filepath.Dir(pattern[:strings.IndexAny(pattern, "*?[")+1])
+	root := filepath.Dir(pattern[:strings.IndexAny(pattern, wildcards)+1])
 	files := make([]dataFile, len(paths))
 	for i, p := range paths {
 		info, err := os.Stat(p)
@@ -142,8 +152,7 @@ func matchingFiles(pattern string) ([]dataFile, error) {
 	return files, nil
 }
 
-// dirFiles returns a directory's data files, sorted. If their formats differ, or some are
-// for training and some for evaluation, the recipe must say which ones to read.
+// dirFiles returns a directory's data files, sorted.
 func dirFiles(d job.Dataset) ([]dataFile, error) {
 	entries, err := os.ReadDir(d.Path)
 	if err != nil {
@@ -159,15 +168,35 @@ func dirFiles(d job.Dataset) ([]dataFile, error) {
 	}
 
 	var names []string
-	var formats []string
 	for _, e := range entries {
-		isData := slices.Contains(extensions(d.DsType), Extension(e.Name()))
-		if e.IsDir() || strings.HasPrefix(e.Name(), ".") || !isData {
+		if !e.IsDir() {
+			names = append(names, e.Name())
+		}
+	}
+
+	pathOf := func(name string) string { return filepath.Join(d.Path, name) }
+	if names, err = dataFilesAmong(names, d.DsType, pathOf); err != nil {
+		return nil, err
+	}
+
+	files := make([]dataFile, len(names))
+	for i, name := range names {
+		files[i] = localFile(d.Path, pathOf(name))
+	}
+	return files, nil
+}
+
+// dataFilesAmong returns the data files among the files of a directory. If their formats differ, or some are for training and some
+// for evaluation, the recipe must say which ones to read. pathOf turns a pattern into the path that the error suggests.
+func dataFilesAmong(all []string, dsType string, pathOf func(pattern string) string) (names []string, _ error) {
+	var formats []string
+	for _, name := range all {
+		if strings.HasPrefix(name, ".") || !slices.Contains(extensions(dsType), Extension(name)) {
 			continue
 		}
-		names = append(names, e.Name())
+		names = append(names, name)
 
-		format, _ := formatOf(e.Name(), "")
+		format, _ := formatOf(name, "")
 		if !slices.Contains(formats, format.name) {
 			formats = append(formats, format.name)
 		}
@@ -177,24 +206,19 @@ func dirFiles(d job.Dataset) ([]dataFile, error) {
 	switch {
 	case len(names) == 0:
 		return nil, fmt.Errorf("a directory without data files: expected files that end in %s, also .gz or .zst, "+
-			"or a directory of text files for each class", strings.Join(extensions(d.DsType), ", "))
-	case len(formats) > 1 && d.DsType == "":
+			"or a directory of text files for each class", strings.Join(extensions(dsType), ", "))
+	case len(formats) > 1 && dsType == "":
 		return nil, fmt.Errorf("a directory with files of several formats, %s: set ds_type, or give a pattern such as %s",
-			strings.Join(formats, ", "), filepath.Join(d.Path, "*"+filepath.Ext(names[0])))
+			strings.Join(formats, ", "), pathOf("*"+filepath.Ext(names[0])))
 	case train != "" && other != "":
 		// For a sharded split, such as train-00000-of-00002, suggest a pattern that matches all its files.
 		pattern := train
 		if stem, _, isShard := strings.Cut(train, "-0"); isShard {
 			pattern = stem + "-*"
 		}
-		return nil, splitsError("files", train, other, filepath.Join(d.Path, pattern))
+		return nil, splitsError("files", train, other, pathOf(pattern))
 	}
-
-	files := make([]dataFile, len(names))
-	for i, name := range names {
-		files[i] = localFile(d.Path, filepath.Join(d.Path, name))
-	}
-	return files, nil
+	return names, nil
 }
 
 // splitsError returns the error for a directory that has both training and evaluation data. It suggests path, which

@@ -114,7 +114,7 @@ func TestPathErrors(t *testing.T) {
 		path, want string
 		missing    bool
 	}{
-		{"s3://bucket/x.jsonl", "s3:// is not supported: copy the files here and give their path", false},
+		{"gs://bucket/x.jsonl", "gs:// is not supported: expected a file, a directory or a pattern", false},
 		{"hf://datasets/user/name", "this is a URL; give the dataset's name, user/name", false},
 		{"https://huggingface.co/datasets/user/name/viewer/en", "this is a URL; give the dataset's name, user/name", false},
 		{"testdata/name", "file does not exist in the directory testdata; for the Hub's dataset", true},

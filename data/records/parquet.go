@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
-	"io/fs"
+	"slices"
 	"unicode/utf8"
 
 	"carillon/job"
@@ -24,6 +24,7 @@ type parquetReader struct {
 	columns []string
 	index   string // the name given to pandas' index column, or ""
 	root    *parquet.Column
+	isFlat  bool // each row is one record
 
 	groups []parquet.RowGroup // the row groups after the current one
 	rows   parquet.Rows       // the current row group's rows, or nil
@@ -37,7 +38,7 @@ type parquetReader struct {
 }
 
 // openParquet opens a Parquet file. It also accepts a file that is compressed as a whole, such as data.parquet.gz.
-func openParquet(file *File, in io.Reader, _ job.Dataset) (_ rowReader, _ io.Closer, err error) {
+func openParquet(file *File, in *io.SectionReader, _ job.Dataset) (_ rowReader, _ io.Closer, err error) {
 	name := file.Name
 	at, size, err := randomAccess(name, in)
 	if err != nil {
@@ -65,6 +66,7 @@ func openParquet(file *File, in io.Reader, _ job.Dataset) (_ rowReader, _ io.Clo
 		buffer: make([]parquet.Row, 64),
 	}
 	p.describeColumns(f)
+	p.isFlat = !slices.ContainsFunc(p.columns, startsNesting)
 	return p, io.NopCloser(nil), nil
 }
 
@@ -81,19 +83,10 @@ func firstBadName(c *parquet.Column) string {
 	return ""
 }
 
-// randomAccess returns the file itself, or a copy in memory if it is compressed or a
-// pipe.
-func randomAccess(name string, in io.Reader) (io.ReaderAt, int64, error) {
-	type file interface {
-		io.ReaderAt
-		Stat() (fs.FileInfo, error)
-	}
-
-	_, compression := cutCompression(name)
-	if f, ok := in.(file); ok && compression == "" {
-		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
-			return f, info.Size(), nil
-		}
+// randomAccess returns the file itself, or a copy in memory if it is compressed.
+func randomAccess(name string, in *io.SectionReader) (io.ReaderAt, int64, error) {
+	if _, compression := cutCompression(name); compression == "" {
+		return in, in.Size(), nil
 	}
 
 	r, err := decompress(name, in)
@@ -176,6 +169,10 @@ func (p *parquetReader) next() (r Record, err error) {
 		return Record{}, fmt.Errorf(
 			"%s: the rows have more than %d times the size of the file, the limit: if that is right, convert it to JSON Lines",
 			p.name, maxExpansion)
+	}
+
+	if p.isFlat && !p.file.isWanted() {
+		return Record{}, nil
 	}
 
 	from := fmt.Sprintf("%s, row %d", p.name, p.n)

@@ -230,8 +230,8 @@ func TestParquetNamesOfClasses(t *testing.T) {
 		t.Fatalf("got %v, errors %v; want %v", allFields(got), errs, want)
 	}
 	if !reflect.DeepEqual(got[0].Classes("label"), []string{"pos", "neg"}) ||
-		!reflect.DeepEqual(fieldNames(got), []string{"label", "tags", "old", "index"}) || len(Notes(got)) != 4 {
-		t.Errorf("classes %q, columns %q, notes %q", got[0].Classes("label"), fieldNames(got), Notes(got))
+		!reflect.DeepEqual(fieldNames(got), []string{"label", "tags", "old", "index"}) || len(Notes(FilesOf(got))) != 4 {
+		t.Errorf("classes %q, columns %q, notes %q", got[0].Classes("label"), fieldNames(got), Notes(FilesOf(got)))
 	}
 }
 

@@ -1,8 +1,9 @@
 // Package records reads the records of data files, without interpreting their fields. It supports CSV, TSV, Excel,
 // JSON, JSON Lines, Parquet, CoNLL, plain text, and trees with a directory of texts for each class. Files may be
-// compressed, and may be local or on the Hugging Face Hub.
+// compressed, and may be local, in an S3 bucket or on the Hugging Face Hub.
 //
-// The text of a table is read into memory. Options that the recipe does not set are detected from the contents: the
+// Records are streamed, so a file may be larger than memory. The exceptions are Excel files, JSON files that are a single
+// object, and files in another encoding than UTF-8. Options that the recipe does not set are detected from the contents: the
 // encoding, the delimiter, the quoting and the header. File.Notes reports these decisions.
 //
 // A bad record gives an *Error with its file and line, and reading can continue. Any other error ends the reading.
@@ -10,7 +11,9 @@ package records
 
 import (
 	"bufio"
+	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -69,48 +72,116 @@ type rowReader interface {
 // Read yields the records of all files of a dataset, in order. It continues after a
 // *Error, and stops after any other error.
 func Read(ctx context.Context, client hub.Client, d job.Dataset) iter.Seq2[Record, error] {
-	return readDataset(ctx, client, d, textChunks)
+	return readOnce(ctx, client, d, textChunks)
 }
 
 // ReadLines is like Read, but yields each line of a plain text as a record, without surrounding white space.
 func ReadLines(ctx context.Context, client hub.Client, d job.Dataset) iter.Seq2[Record, error] {
-	return readDataset(ctx, client, d, textLines)
+	return readOnce(ctx, client, d, textLines)
 }
 
-func readDataset(ctx context.Context, client hub.Client, d job.Dataset, unit textUnit) iter.Seq2[Record, error] {
+func readOnce(ctx context.Context, client hub.Client, d job.Dataset, unit textUnit) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		files, err := findFiles(ctx, client, d)
+		files, err := Find(ctx, client, d, func(string, int, int) {})
 		if err != nil {
 			yield(Record{}, err)
 			return
 		}
+		defer files.Close()
 
-		for _, f := range files {
-			if !readFileRows(ctx, f, d, unit, yield) {
+		files.unit = unit
+		files.Records(ctx, func() bool { return true })(yield)
+	}
+}
+
+// Progress reports the progress of a long operation. total is 0 if it is unknown.
+type Progress func(what string, done, total int)
+
+// Files are the files of a dataset, which can be read several times. They must be closed.
+type Files struct {
+	dataset  job.Dataset
+	all      []dataFile
+	unit     textUnit
+	progress Progress
+}
+
+// Find returns the files of a dataset.
+func Find(ctx context.Context, client hub.Client, d job.Dataset, progress Progress) (*Files, error) {
+	all, err := findFiles(ctx, client, d, progress)
+	if err != nil {
+		return nil, err
+	}
+	return &Files{dataset: d, all: all, progress: progress}, nil
+}
+
+// Close removes the local copies of pipes and of files in a bucket.
+func (f *Files) Close() (err error) {
+	for _, file := range f.all {
+		if file.content != nil {
+			err = errors.Join(err, file.content.close())
+		}
+	}
+	return err
+}
+
+// Version returns a hash that changes whenever the name or the content of a file does, and the size of all files in bytes.
+func (f *Files) Version(ctx context.Context) (hash [sha256.Size]byte, size int64, err error) {
+	h := sha256.New()
+	add := func(name string, c content) error {
+		version, fileSize, err := c.version(ctx)
+		fmt.Fprintf(h, "%q %q %d\n", name, version, fileSize)
+		size += fileSize
+		return err
+	}
+
+	for i, file := range f.all {
+		if file.classes != nil {
+			err = file.classes.eachFile(h, add)
+		} else {
+			err = add(file.name, file.content)
+		}
+		if err != nil {
+			return hash, 0, err
+		}
+
+		if i+1 < len(f.all) {
+			f.progress("hashing the files of "+f.dataset.Path, i+1, len(f.all))
+		}
+	}
+	return [sha256.Size]byte(h.Sum(nil)), size, nil
+}
+
+// Records yields the records as Read does. Before each, it may call isWanted. If that returns false, it may yield an empty record
+// instead, which is much faster for JSON Lines and Parquet.
+func (f *Files) Records(ctx context.Context, isWanted func() bool) iter.Seq2[Record, error] {
+	return func(yield func(Record, error) bool) {
+		for _, file := range f.all {
+			if !f.readFile(ctx, file, isWanted, yield) {
 				return
 			}
 		}
 	}
 }
 
-// readFileRows yields the records of one file. It returns false if the reading must stop.
-func readFileRows(ctx context.Context, f dataFile, d job.Dataset, unit textUnit, yield func(Record, error) bool) bool {
+// readFile yields the records of one file. It returns false if the reading must stop.
+func (f *Files) readFile(ctx context.Context, file dataFile, isWanted func() bool, yield func(Record, error) bool) bool {
 	fail := func(err error) bool {
 		yield(Record{}, err)
 		return false
 	}
 
-	if f.classes != nil {
-		return yieldRows(ctx, f.classes, yield)
+	if file.classes != nil {
+		fromStart := *file.classes
+		return yieldRows(ctx, &fromStart, yield)
 	}
 
-	in, err := f.open()
+	in, release, err := file.content.open(ctx)
 	if err != nil {
 		return fail(err)
 	}
-	defer in.Close()
+	defer func() { _ = release() }()
 
-	reader, closer, err := newRowReader(f.name, in, d, unit)
+	reader, closer, err := newRowReader(&File{Name: file.name, textUnit: f.unit, isWanted: isWanted}, in, f.dataset)
 	if err != nil {
 		return fail(err)
 	}
@@ -144,18 +215,17 @@ func yieldRows(ctx context.Context, reader rowReader, yield func(Record, error) 
 
 // newRowReader returns the reader for the file's format. Closing the io.Closer frees the
 // decompressor, but does not close the input.
-func newRowReader(name string, in io.Reader, d job.Dataset, unit textUnit) (rowReader, io.Closer, error) {
-	format, err := formatOf(name, d.DsType)
+func newRowReader(f *File, in *io.SectionReader, d job.Dataset) (rowReader, io.Closer, error) {
+	format, err := formatOf(f.Name, d.DsType)
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := checkKeys(name, format.name, format.keys, d); err != nil {
+	if err := checkKeys(f.Name, format.name, format.keys, d); err != nil {
 		return nil, nil, err
 	}
 
-	f := &File{Name: name, textUnit: unit}
 	reader, closer, err := format.open(f, in, d)
-	return &unnester{rowReader: fileReader{rowReader: reader, file: f}}, closer, err
+	return &unnester{rowReader: fileReader{rowReader: reader, file: f}}, closer, cmp.Or(f.readErr, err)
 }
 
 // fileReader gives each record its File.
@@ -167,7 +237,7 @@ type fileReader struct {
 func (f fileReader) next() (Record, error) {
 	r, err := f.rowReader.next()
 	r.File = f.file
-	return r, err
+	return r, cmp.Or(f.file.readErr, err)
 }
 
 // textOpener opens a file of a text-based format. r is already decompressed and converted to UTF-8.
@@ -175,14 +245,14 @@ type textOpener func(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error)
 
 // opensText returns an opener that decompresses a file, converts it to UTF-8 and passes it to newReader.
 func opensText(newReader textOpener, detect detection) opener {
-	return func(f *File, in io.Reader, d job.Dataset) (rowReader, io.Closer, error) {
+	return func(f *File, in *io.SectionReader, d job.Dataset) (rowReader, io.Closer, error) {
 		decompressed, err := decompress(f.Name, in)
 		if err != nil {
 			return nil, nil, err
 		}
 
 		cleanup := closers{decompressed.Close}
-		r, err := toUTF8(f, bufio.NewReaderSize(decompressed, bufferSize), d.Encoding, detect, &cleanup)
+		r, err := toUTF8(f, in, bufio.NewReaderSize(decompressed, bufferSize), d.Encoding, detect, &cleanup)
 		if err != nil {
 			return nil, nil, errors.Join(err, cleanup.Close())
 		}

@@ -47,19 +47,15 @@ func storedRows(rows []row) rowSource {
 }
 
 // lineRows turns each line of a text into a row by calling split. It skips the lines for which split returns nil.
-func lineRows(text string, split func(line string) []string) rowSource {
+func lineRows(text text, split func(line string) []string) rowSource {
 	return func() rowCursor {
-		rest := text
+		next := text()
 		number := 0
 
 		return func() (row, bool) {
-			for rest != "" {
-				line, after, _ := strings.Cut(rest, "\n")
-				rest = after
+			for line := next(); line != ""; line = next() {
 				number++
-
-				// Without the copy, a single record would keep the whole text in memory.
-				if cells := split(strings.Clone(line)); cells != nil {
+				if cells := split(strings.TrimSuffix(line, "\n")); cells != nil {
 					return row{line: number, cells: cells}, true
 				}
 			}

@@ -32,8 +32,8 @@ func shown(rows []Record) string {
 func checkRead(t *testing.T, d job.Dataset, want string, notes ...string) {
 	t.Helper()
 	got, errs := readRecords(t, d)
-	if errs != nil || shown(got) != want || !slices.EqualFunc(Notes(got), notes, strings.Contains) {
-		t.Errorf("got %q, notes %q, errors %v;\nwant %q, notes %q", shown(got), Notes(got), errs, want, notes)
+	if errs != nil || shown(got) != want || !slices.EqualFunc(Notes(FilesOf(got)), notes, strings.Contains) {
+		t.Errorf("got %q, notes %q, errors %v;\nwant %q, notes %q", shown(got), Notes(FilesOf(got)), errs, want, notes)
 	}
 }
 
@@ -177,7 +177,7 @@ func TestHasHeader(t *testing.T) {
 		"how was your long day?,it was odd": {"how was your fine day?,good/how was your bad day?,it was very bad", false},
 	} {
 		text := first + strings.Repeat("\n"+strings.ReplaceAll(tt.below, "/", "\n"), 10)
-		if got := hasHeader(slices.Collect(splitRows(text, ",").all)); got != tt.want {
+		if got := hasHeader(slices.Collect(splitRows(textOf(text), ",").all)); got != tt.want {
 			t.Errorf("%s above %s: header %v, want %v", first, tt.below, got, tt.want)
 		}
 	}
@@ -238,7 +238,7 @@ func TestEqualNotesOfSeveralFilesAreOne(t *testing.T) {
 		f := &File{Name: name, Notes: []string{"so"}}
 		rows = append(rows, Record{File: f}, Record{File: f}, Record{})
 	}
-	if got := Notes(rows); !slices.Equal(got, []string{"a and 2 more files: so"}) {
+	if got := Notes(FilesOf(rows)); !slices.Equal(got, []string{"a and 2 more files: so"}) {
 		t.Errorf("notes %q", got)
 	}
 }

@@ -3,190 +3,138 @@ package records
 import (
 	"bufio"
 	"bytes"
-	"cmp"
-	"fmt"
 	"io"
-	"regexp"
-	"slices"
 	"strings"
-
-	"carillon/job"
 )
 
-// minTextChunk is the minimum size in bytes of the chunks into which a plain text is split. A chunk ends at the first
-// line break after that size. Splitting allows a part of the text to be held out for validation.
-const minTextChunk = 16 << 10
+// text starts a pass over the lines of a text. A table takes several passes, and none holds the whole file in memory.
+type text func() lineCursor
 
-// textField is the only field of a plain text's records.
-const textField = "text"
+// lineCursor returns the next line of a pass, or "" after the last. All lines but the last end with \n.
+type lineCursor func() string
 
-// textUnit selects whether a plain text yields one record per chunk or per line.
-type textUnit int
+// textOf returns a text that is in memory.
+func textOf(s string) text {
+	return func() lineCursor {
+		rest := s
 
-const (
-	textChunks textUnit = iota
-	textLines
-)
+		return func() string {
+			end := strings.IndexByte(rest, '\n') + 1
+			if end == 0 {
+				end = len(rest)
+			}
 
-// textReader reads a plain text as a series of chunks. Each continues the previous one,
-// without an end-of-text token between them.
-type textReader struct {
-	name string
-	r    *bufio.Reader
-	n    int    // chunks read
-	line int    // lines read
-	text []byte // text that was read but not yet returned
-	seen int    // bytes of text already searched for a line break
-	eof  bool   // r has reached the end of the file
-}
-
-// newTextOrTable reads a .txt file, or a file with an unknown extension. A file that looks like a table or has labeled
-// lines is read as a table, and any other file as plain text. If the recipe asks for language modeling (type text
-// or completion), a table must also have a column to train on: one named "text", or one listed in d.Input. Without
-// such a column, the file is read as plain text after all.
-func newTextOrTable(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
-	if err := checkNoField(f.Name, d); err != nil {
-		return nil, err
-	}
-
-	start, _ := r.Peek(bufferSize)
-	readTable := findTable(withNewlines(string(start)), d)
-	if readTable == nil {
-		return newText(f, r, d)
-	}
-
-	var text strings.Builder
-	if _, err := r.WriteTo(&text); err != nil {
-		return nil, err
-	}
-	notesBefore := len(f.Notes)
-	t, err := readTable(f, withNewlines(text.String()), d)
-	if !isPlain(d.Type) {
-		return t, err
-	}
-
-	isWanted := func(column string) bool { return column == textField || slices.Contains(d.Input, column) }
-	if err == nil && slices.ContainsFunc(t.columns, isWanted) {
-		return t, nil
-	}
-
-	// Fall back to plain text, and drop the notes about the table.
-	f.Notes = f.Notes[:notesBefore]
-	return newText(f, bufio.NewReader(strings.NewReader(text.String())), d)
-}
-
-// findTable inspects the start of a text. It returns a function that reads the text as a table, or nil if the text
-// is not a table.
-func findTable(start string, d job.Dataset) func(*File, string, job.Dataset) (*table, error) {
-	delimiter := cmp.Or(d.Delimiter, tableDelimiter(start))
-	if d.LabelPosition == "" && d.DsType == "" && delimiter != "" {
-		return func(f *File, text string, d job.Dataset) (*table, error) {
-			f.note("read as a table whose columns are separated by %s (ds_type: text reads it as plain text)", delimiterName(delimiter))
-			d.Delimiter = delimiter
-			return newDelimited(f, text, d)
+			line := rest[:end]
+			rest = rest[end:]
+			return line
 		}
 	}
-
-	if layout, ok := findLineLayout(start, d); ok {
-		return layout.table
-	}
-	return nil
 }
 
-func isPlain(typ string) bool { return typ == "text" || typ == "completion" }
-
-func newText(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
-	if d.Type != "" && !isPlain(d.Type) {
-		return nil, fmt.Errorf("%s: plain text cannot be of type %q: expected type completion, a table's delimiter, "+
-			"label_position for lines with labels, or a file in another format (ds_type)", f.Name, d.Type)
-	}
-	if err := checkKeys(f.Name, "text", "encoding", d); err != nil {
-		return nil, err
+// textOfFile returns the text of UTF-8 content, with its line endings converted as by withNewlines. An error ends a pass early,
+// and is stored in f.readErr.
+func textOfFile(f *File, content *io.SectionReader) text {
+	newReader := func() *bufio.Reader {
+		return bufio.NewReaderSize(io.NewSectionReader(content, 0, content.Size()), bufferSize)
 	}
 
-	if f.textUnit == textLines {
-		return &textLineReader{lineReader: lineReader{name: f.Name, r: r}}, nil
+	return func() lineCursor {
+		ending := "\r\n"
+		if !hasNewline(newReader()) {
+			ending = "\r"
+		}
+
+		r := newReader()
+		return func() string {
+			line, err := r.ReadString(ending[len(ending)-1])
+			if notEOF(err) != nil {
+				f.readErr = err
+				return ""
+			}
+
+			if content, isWhole := strings.CutSuffix(line, ending); isWhole {
+				return content + "\n"
+			}
+			return line
+		}
 	}
-	return &textReader{name: f.Name, r: r}, nil
 }
 
-// textLineReader reads a plain text as a record for each line, without the white space around it.
-type textLineReader struct{ lineReader }
-
-func (t *textLineReader) next() (Record, error) {
-	line, err := t.lineReader.next()
-	if err != nil {
-		return Record{}, err
-	}
-	return Record{Fields: map[string]any{textField: string(bytes.TrimSpace(line))}, From: t.from()}, nil
-}
-
-func (t *textReader) next() (Record, error) {
-	n, err := t.fill()
-	if err != nil {
-		return Record{}, err
-	}
-	if n == 0 {
-		return Record{}, io.EOF
-	}
-
-	chunk := t.text[:n]
-	if at := indexInvalidUTF8(chunk); at >= 0 {
-		return Record{}, fmt.Errorf("%s:%d: not UTF-8: expected UTF-8", t.name, t.line+1+bytes.Count(chunk[:at], []byte("\n")))
-	}
-
-	t.n++
-	t.line += bytes.Count(chunk, []byte("\n"))
-	r := Record{Fields: map[string]any{textField: string(chunk)}, From: fmt.Sprintf("%s, chunk %d", t.name, t.n)}
-
-	t.text = append(t.text[:0], t.text[n:]...)
-	t.seen = 0
-	r.Continued = len(t.text) > 0 || !t.atEnd()
-	return r, nil
-}
-
-// fill reads until the next chunk is complete, and returns its length.
-func (t *textReader) fill() (int, error) {
+func hasNewline(r *bufio.Reader) bool {
 	for {
-		if n := t.findChunk(); n > 0 {
-			return n, nil
+		part, err := r.ReadSlice('\n')
+		if err != bufio.ErrBufferFull {
+			return bytes.HasSuffix(part, []byte("\n"))
 		}
-		if t.eof {
-			return len(t.text), nil
-		}
-		if len(t.text) > maxRecord {
-			line := t.line + 1 + bytes.Count(t.text, []byte("\n"))
-			return 0, fmt.Errorf("%s:%d: the line is longer than %d MiB, the limit", t.name, line, maxRecord>>20)
-		}
-
-		t.text = slices.Grow(t.text, 64<<10)
-		n, err := t.r.Read(t.text[len(t.text):cap(t.text)])
-		t.text = t.text[:len(t.text)+n]
-		if err != nil && err != io.EOF {
-			return 0, err
-		}
-		t.eof = err == io.EOF
 	}
 }
 
-// findChunk returns the length of the first chunk in t.text, which ends before the first line that begins after minTextChunk bytes,
-// and is not empty. It returns 0 if no such line has been read yet.
-func (t *textReader) findChunk() int {
-	from := max(minTextChunk, t.seen-1) // The last byte that was searched may be the line break.
-	if from >= len(t.text) {
-		return 0
+// withNewlines converts the line endings of a text to \n.
+func withNewlines(text string) string {
+	// Excel's "CSV (Macintosh)" ends its lines with \r alone.
+	if !strings.Contains(text, "\n") {
+		return strings.ReplaceAll(text, "\r", "\n")
 	}
-
-	t.seen = len(t.text)
-	if match := lineStart.FindIndex(t.text[from:]); match != nil {
-		return from + match[0] + 1
-	}
-	return 0
+	return strings.ReplaceAll(text, "\r\n", "\n")
 }
 
-var lineStart = regexp.MustCompile(`\n[^\r\n]`)
+// lines yields the lines of a new pass.
+func (t text) lines(yield func(string) bool) {
+	next := t()
+	for line := next(); line != "" && yield(line); line = next() {
+	}
+}
 
-func (t *textReader) atEnd() bool {
-	_, err := t.r.Peek(1)
-	return err == io.EOF
+// start returns the first bufferSize bytes of the text, or all of a shorter one.
+func (t text) start() string {
+	start, _ := io.ReadAll(io.LimitReader(t.reader(), bufferSize)) // The reader has no errors.
+	return string(start)
+}
+
+// countCellsStartingWith counts how often a prefix follows the start of a line or a delimiter.
+func (t text) countCellsStartingWith(prefix, delimiter string) (n int) {
+	for line := range t.lines {
+		n += strings.Count(line, delimiter+prefix)
+		if strings.HasPrefix(line, prefix) {
+			n++
+		}
+	}
+	return n
+}
+
+// changed returns the text with a function applied to each line. Lines are numbered from 1.
+func (t text) changed(change func(number int, line string) string) text {
+	return func() lineCursor {
+		next := t()
+		number := 0
+
+		return func() string {
+			number++
+			if line := next(); line != "" {
+				return change(number, line)
+			}
+			return ""
+		}
+	}
+}
+
+// reader returns the bytes of a new pass.
+func (t text) reader() io.Reader { return &lineStream{next: t()} }
+
+type lineStream struct {
+	next lineCursor
+	rest string // the unread part of the current line
+}
+
+func (s *lineStream) Read(b []byte) (int, error) {
+	if s.rest == "" {
+		s.rest = s.next()
+	}
+	if s.rest == "" {
+		return 0, io.EOF
+	}
+
+	n := copy(b, s.rest)
+	s.rest = s.rest[n:]
+	return n, nil
 }

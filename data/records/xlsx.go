@@ -25,7 +25,7 @@ type workbook struct {
 }
 
 // openXLSX reads one sheet of an Excel file as a table.
-func openXLSX(f *File, in io.Reader, d job.Dataset) (rowReader, io.Closer, error) {
+func openXLSX(f *File, in *io.SectionReader, d job.Dataset) (rowReader, io.Closer, error) {
 	at, size, err := randomAccess(f.Name, in)
 	if err != nil {
 		return nil, nil, err

@@ -157,7 +157,7 @@ func (p *rowParser) multiLabel(x *Example) {
 
 	var ok bool
 	x.separator = p.separator
-	x.Labels, ok = p.separator.forKnown(p.Classes, cell).Labels(cell)
+	x.Labels, ok = p.separator.forKnown(p.classes, cell).Labels(cell)
 	if !ok {
 		p.fail(`field %q is %s, expected a list of labels, or a text such as "a, b"`, p.fields[keyLabel], quoteValue(cell))
 	}

@@ -49,7 +49,7 @@ func (p *rowParser) failMissing(format string, args ...any) {
 // label returns the value of the label field. A placeholder such as NA counts as missing, unless it is a known class.
 func (p *rowParser) label() any {
 	value := p.value(keyLabel)
-	if text, isText := value.(string); isText && records.Missing(text) && !slices.Contains(p.Classes, text) {
+	if text, isText := value.(string); isText && records.Missing(text) && !slices.Contains(p.classes, text) {
 		p.failMissing("field %q is %s, expected %s", p.fields[keyLabel], cmp.Or(strings.TrimSpace(text), "empty"), p.expected(keyLabel))
 	}
 	return value

@@ -195,7 +195,7 @@ func TestSchemaErrors(t *testing.T) {
 		{job.Dataset{}, []string{`{}`}, "no column has texts"},
 		{job.Dataset{}, []string{`{"a":1,"b":2}`}, "no column has texts"},
 		{job.Dataset{}, []string{`{"segments":[]}`}, `records with the field "segments" are not supported (segments with separate masks)`},
-		{job.Dataset{}, []string{`{"input_ids":[1],"labels":[1]}`}, `"input_ids" are not supported (token ids`},
+		{job.Dataset{}, []string{`{"segments":[1],"labels":[1]}`}, `"segments" are not supported (segments with`},
 		{job.Dataset{}, []string{`{"prompt":"a","chosen":"b"}`}, `"chosen" are not supported (a preference also needs`},
 		{
 			job.Dataset{}, []string{`{"messages":[{"role":"user","content":"x"}],"prompt":"a","completion":"b"}`},

@@ -17,6 +17,7 @@ import (
 // The types of datasets. A recipe may use the aliases in datasetTypes too.
 const (
 	TypeText             = "text"              // text; alias completion
+	TypePretokenized     = "pretokenized"      // token ids, and perhaps their labels
 	TypePromptCompletion = "prompt_completion" // a prompt and the completion to train on
 	TypeAlpaca           = "alpaca"            // instruction, input and output, as a text with Alpaca's prompt
 	TypeInstruction      = "instruction"       // Alpaca's fields as a conversation; its examples have the type messages
@@ -48,6 +49,10 @@ type Example struct {
 	Words  []string // token_cls: the words, which Text joins with spaces
 	Labels []string // multi_label: the text's labels, sorted; token_cls: one for each of Words
 	Absent []string // multi_label: the labels that the record marks with 0
+
+	// TokenIDs are the tokens of an example of type pretokenized. TokenLabels has the token to predict at each position, not
+	// shifted, or -100 for no loss. It is nil if all tokens have a loss.
+	TokenIDs, TokenLabels []int32
 
 	// Positives and Negatives are the documents for the query in Text, for retrieval. If an embedding model trains
 	// on classes, the positive is another text of the same class.
@@ -119,8 +124,7 @@ type Schema struct {
 	separator Separator  // multi_label: the separator between the labels in a cell
 	negatives []string   // retrieval: the fields that hold negative documents
 
-	// Classes lists known class names. They are valid labels even if they look like a missing value, such as NA.
-	Classes []string
+	classes []string // see WithClasses
 
 	// Graders score the model's answers in a dataset of type prompt. Each record must have the columns that they
 	// read, and the parser copies these columns to Example.GraderColumns.
@@ -140,6 +144,18 @@ func New(d job.Dataset, all []records.Record) (s Schema, err error) {
 		t = t.namedInputOnly(slices.Concat(d.Input, d.Template.Columns()))
 	}
 	return t.schema(d, all)
+}
+
+// WithClasses returns the schema with known class names. They are valid labels even if they look like a missing value, such as NA,
+// or like a list of labels. The schema keeps only the names that change how it reads a record.
+func (s Schema) WithClasses(names []string) Schema {
+	s.classes = nil
+	for _, name := range names {
+		if s.typ == TypeMultiLabel || records.Missing(name) {
+			s.classes = append(s.classes, name)
+		}
+	}
+	return s
 }
 
 // datasetType returns the description of the schema's type.

@@ -134,6 +134,11 @@ var datasetTypes = []datasetType{
 		{key: keySource, names: []string{"source", "document", "article"}},
 		{key: keyTarget, names: []string{"target", "summary", "highlights"}},
 	}},
+	{name: TypePretokenized, parse: (*rowParser).pretokenized, fields: []typeField{
+		{key: keyText, names: []string{"input_ids"}},
+		{key: keyInput, names: []string{"attention_mask"}, optional: true},
+		{key: keyOutput, names: []string{"labels"}, optional: true},
+	}},
 }
 
 func (p *rowParser) plainText(x *Example) {
@@ -169,8 +174,6 @@ var textPairs = [][2]string{
 var unsupportedTypes = map[string]string{
 	"input_output":    "segments with separate masks",
 	"segments":        "segments with separate masks",
-	"pretokenized":    "token ids instead of text",
-	"input_ids":       "token ids instead of text",
 	"pygmalion":       "conversations in another format",
 	"metharme":        "conversations in another format",
 	"chosen":          "a preference also needs the field rejected",

@@ -52,7 +52,7 @@ func Usual(d job.Dataset, all []records.Record) (string, error) {
 	return "", severalTypesError(fits, all)
 }
 
-// checkSupported returns an error if a field, such as input_ids, shows that the records are in an unsupported format.
+// checkSupported returns an error if a field, such as segments, shows that the records are in an unsupported format.
 // It skips the check if the recipe has a field_* or message_field_* setting.
 func checkSupported(d job.Dataset, all []records.Record) error {
 	if namedFields(d) != nil {

@@ -23,6 +23,7 @@ import (
 	"carillon/internal/filesystem"
 
 	"github.com/gofrs/flock"
+	"golang.org/x/sys/unix"
 )
 
 // Cache consists of one or more directories whose entries share a size limit.
@@ -80,6 +81,38 @@ func (c Cache) Trim(limit Limit, keep ...string) error {
 		err = errors.Join(err, os.RemoveAll(e.path))
 	}
 	return err
+}
+
+// Hold protects an entry from TrimUnheld until its file is closed. It does nothing on a file system without locks.
+func Hold(f *os.File) { _ = unix.Flock(int(f.Fd()), unix.LOCK_SH) }
+
+// TrimUnheld evicts the least recently used entries until the cache is within the limit, except those that a process holds. It
+// is for a cache whose entries are single files, and whose users call Hold instead of Use.
+func (c Cache) TrimUnheld(limit Limit) error {
+	all, err := c.entries()
+
+	var held []string
+	for _, e := range all {
+		if IsHeld(e.path) {
+			held = append(held, e.path)
+		}
+	}
+
+	for _, e := range limit.excess(all, held, time.Now()) {
+		err = errors.Join(err, os.RemoveAll(e.path))
+	}
+	return err
+}
+
+// IsHeld reports whether a process has called Hold on the file, and still has it open.
+func IsHeld(path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+
+	return errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK)
 }
 
 // entry is a file or directory of a cache.

@@ -6,6 +6,7 @@
 package durable
 
 import (
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"io/fs"
@@ -127,4 +128,21 @@ func WriteJSON(path string, value any, mode os.FileMode) error {
 		return err
 	}
 	return WriteFile(path, append(text, '\n'), mode)
+}
+
+// Link atomically makes to a hard link to the file from, which must already be synced. It fails if the two are on different
+// file systems.
+func Link(from, to string) error {
+	temporary := filepath.Join(filepath.Dir(to), "."+filepath.Base(to)+rand.Text())
+	if err := os.Link(from, temporary); err != nil {
+		return err
+	}
+
+	// Renaming leaves both names if they already belong to the same file.
+	defer os.Remove(temporary)
+
+	if err := os.Rename(temporary, to); err != nil {
+		return err
+	}
+	return Sync(filepath.Dir(to))
 }

@@ -21,7 +21,7 @@ func batchLengths(s job.Spec, tokens Tokens) (longest []int) {
 	// An example is represented by the lengths of its rows.
 	var examples [][]int
 	if tokens.Groups == nil {
-		examples = slices.Collect(slices.Chunk(tokens.Lengths, 1))
+		examples = slices.Collect(slices.Chunk(slices.Sorted(slices.Values(tokens.Lengths)), 1))
 	} else {
 		examples = slices.Clone(tokens.Groups)
 

@@ -73,6 +73,8 @@ type Adapter struct {
 // Split describes the examples before the validation split.
 type Split struct {
 	Examples int
+	// MeanTokens estimates the mean length of the examples of a language model. It is 0 for examples with labels.
+	MeanTokens int
 	// Impossible means that the default validation fraction cannot be held out. Some examples must stay on the same
 	// side of the split, such as those with the same value in the split_by column, and these sets can be too large.
 	Impossible bool
@@ -93,9 +95,8 @@ type Data struct {
 
 // Tokens describes the examples after tokenizing.
 type Tokens struct {
-	Examples   int  // number of examples per epoch, excluding datasets with replay: true
-	Validation int  // number of validation examples; 0 with packing or plain text
-	OnlyText   bool // all examples are plain text
+	Examples int  // number of examples per epoch, excluding datasets with replay: true
+	OnlyText bool // all examples are plain text
 
 	// RepeatedAnswers is the fraction of the answers' 4-grams of tokens that also occur in another answer. It is measured
 	// only if NeedsAnswers is true.
@@ -107,7 +108,7 @@ type Tokens struct {
 
 	// The following lengths are in tokens. sequence_len may still have to be chosen from them, so they are measured
 	// with the examples limited to the largest value that it could get.
-	Lengths []int   // length of each example; nil if examples are packed
+	Lengths []int   // length of each example, or quantiles of very many; nil if examples are packed
 	Groups  [][]int // lengths of each example's rows, for a task with groups
 	Target  int     // length of the longest target, for seq2seq_lm
 	// ReplaysText means that a dataset with replay: true is plain text, so its rows are a full sequence_len long.
@@ -118,11 +119,16 @@ type Tokens struct {
 	ReasoningTags job.ReasoningTags // the tags around the reasoning in a sampled answer
 
 	// These fields are known only after sequence_len is final, and the data has been tokenized with it.
+	Epoch         Rows // what an epoch trains on, with the replayed rows
+	Validation    Rows
 	LongestAnswer int
 	GroupRows     int       // number of rows of the largest group
 	HeadBias      []float32 // the initial bias of a new classification head
 	RareClass     string    // a class with at most a quarter as many examples as the most common one, or ""
 }
+
+// Rows counts rows of the tokenized dataset, which are examples or packs of them, and their tokens.
+type Rows struct{ Count, Tokens int }
 
 // Longest is the length of a dataset's longest example and of its longest target, in tokens.
 type Longest struct{ Example, Target int }

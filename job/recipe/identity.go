@@ -16,7 +16,7 @@ import (
 )
 
 // IdentityFormat is hashed into every identity. Raise it when the hashed fields or a job's arithmetic change.
-const IdentityFormat = 12
+const IdentityFormat = 13
 
 // IsInIdentity reports whether a key of a recipe can change the trained weights.
 func IsInIdentity(name string) bool {

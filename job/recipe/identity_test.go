@@ -29,7 +29,7 @@ func whole(t *testing.T) job.Spec {
 func TestIdentityStaysTheSame(t *testing.T) {
 	s := whole(t)
 	id := Identity(s, [32]byte{1}, [32]byte{2})
-	const want = "a852459eca0210bab2a0aeb0ddcf0d7e263e8a1766ed246542fb1acf4c73a15b"
+	const want = "92c1e7b21b1450c61bf3850ef0d597e05d2025bd8b2a68dcc9d338b91dfdf6ce"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}

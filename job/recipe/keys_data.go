@@ -42,7 +42,7 @@ func dataKeys() []key {
 			role: SelectsRecords,
 			doc:  "[chosen](../guides/settings.md#defaults) from the dataset's size, or 0 with `test_datasets` or `num_folds`",
 			choose: func(r *resolver) (any, string) {
-				size := ValidationSize(r.facts.Split.Examples)
+				size := r.facts.Split.ValidationSize()
 				if size == 0 || r.facts.Split.Impossible {
 					return nil, ""
 				}
@@ -115,8 +115,28 @@ func dataKeys() []key {
 	}
 }
 
-// ValidationSize returns the default of val_set_size for a number of examples.
-func ValidationSize(examples int) float64 {
+// ValidationSize returns the default of val_set_size.
+func (s Split) ValidationSize() float64 {
+	// A language model's loss is a mean over tokens, so a few long examples measure it as well as many short ones. The minimum keeps
+	// a single example from deciding it.
+	const (
+		enoughTokens = 250_000
+		minExamples  = 50
+	)
+
+	size := validationSizeByCount(s.Examples)
+	count := size
+	if size < 1 {
+		count *= float64(s.Examples)
+	}
+
+	if limit := float64(max(minExamples, enoughTokens/max(1, s.MeanTokens))); count > limit {
+		return limit
+	}
+	return size
+}
+
+func validationSizeByCount(examples int) float64 {
 	switch {
 	case examples < 20: // the validation set would be too small to measure anything
 		return 0

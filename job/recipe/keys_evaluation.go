@@ -1,6 +1,7 @@
 package recipe
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -14,7 +15,7 @@ func evaluationKeys() []key {
 	return []key{
 		{
 			name:         "eval_steps",
-			doc:          "about once per epoch",
+			doc:          "[chosen](../guides/settings.md#defaults) for up to 20 evaluations",
 			choose:       chooseEvalSteps,
 			bounds:       nonNegative,
 			remote:       anyValue,
@@ -111,21 +112,29 @@ func evaluationKeys() []key {
 // maxEvaluations limits the default number of evaluations. That many are enough for a loss curve.
 const maxEvaluations = 20
 
-// chooseEvalSteps evaluates once per epoch. It evaluates less often if there are many epochs, or if the validation
-// set is so large that evaluations would take much of the time.
+// chooseEvalSteps evaluates as often as a twentieth of the job's tokens allows, but at most maxEvaluations times. A small dataset,
+// which is soon overfitted, is nevertheless evaluated once per epoch, unless its validation set has over a third of its size.
 func chooseEvalSteps(r *resolver) (any, string) {
+	const trainedPerEvaluated = 19
+
 	s := r.spec
-	tokens := r.facts.Tokens
-	if tokens.Examples == 0 || tokens.Validation == 0 {
+	epoch := r.facts.Tokens.Epoch
+	validation := r.facts.Tokens.Validation
+	if epoch.Count == 0 || validation.Count == 0 {
 		return nil, ""
 	}
 
-	examplesInJob := max(int(s.NumEpochs*float64(tokens.Examples)), s.MaxSteps*r.batchSize())
-	examplesPerInterval := max(tokens.Examples, 3*tokens.Validation, examplesInJob/maxEvaluations)
-	steps := (examplesPerInterval + r.batchSize() - 1) / r.batchSize()
+	evaluated := min(validation.Count, cmp.Or(s.EvalExamples, validation.Count))
+	evaluatedTokens := float64(validation.Tokens) * float64(evaluated) / float64(validation.Count)
+	tokensPerRow := float64(max(1, epoch.Tokens)) / float64(epoch.Count)
 
-	// Replayed examples make an epoch longer.
-	steps = int(math.Ceil(float64(steps) / (1 - s.ReplayFraction())))
+	// These intervals are in rows.
+	affordable := int(math.Ceil(trainedPerEvaluated * evaluatedTokens / tokensPerRow))
+	perEpoch := max(epoch.Count, 3*evaluated)
+	inJob := max(int(s.NumEpochs*float64(epoch.Count)), s.MaxSteps*r.batchSize())
+
+	interval := max(min(affordable, perEpoch), inJob/maxEvaluations)
+	steps := (interval + r.batchSize() - 1) / r.batchSize()
 
 	// The last step is always evaluated, so an interval as long as the job adds nothing.
 	if s.MaxSteps > 0 && steps >= s.MaxSteps {
@@ -137,13 +146,13 @@ func chooseEvalSteps(r *resolver) (any, string) {
 func chooseMaxLossIncrease(r *resolver) (any, string) {
 	s := r.spec
 	tokens := r.facts.Tokens
-	if s.EvalSteps <= 0 || tokens.Examples == 0 || tokens.Validation == 0 {
+	if s.EvalSteps <= 0 || tokens.Validation.Count == 0 {
 		return nil, ""
 	}
 
 	// With max_loss_increase, every evaluation saves a checkpoint. Leave it off if that would be too many.
 	batching := job.Batching{Lanes: r.batchSize(), MicroBatchSize: 1, MaxSteps: s.MaxSteps, NumEpochs: s.NumEpochs}
-	steps := batching.TotalSteps(tokens.Examples)
+	steps := batching.TotalSteps(tokens.Epoch.Count)
 	if steps > 2*maxEvaluations*uint64(s.EvalSteps) {
 		return nil, ""
 	}
@@ -165,7 +174,7 @@ func checkLoadBest(r *resolver) string {
 		return ""
 	case !s.HasValidation() && !r.isPending("val_set_size"):
 		return "needs validation data; set val_set_size or test_datasets"
-	case s.EvalSteps == 0 && !r.isPending("eval_steps"):
+	case s.EvalSteps == 0 && (r.wrote("eval_steps") || r.facts.Tokens.Epoch.Count > 0):
 		return "needs eval_steps, the number of steps between two evaluations"
 	}
 	return ""

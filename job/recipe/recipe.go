@@ -90,7 +90,7 @@ func Parse(file string, text []byte) (Recipe, error) {
 
 // New returns a recipe that trains a base model on one dataset, with LoRA. It is named after the data.
 func New(base string, data job.Dataset) Recipe {
-	stem, _, _ := strings.Cut(filepath.Base(data.Path), ".")
+	stem, _, _ := strings.Cut(job.BaseName(data.Path), ".")
 
 	r := named(data.Path, stem)
 	r.store(keysByName["base_model"], base, FromFlag)

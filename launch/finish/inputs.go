@@ -50,13 +50,21 @@ type Examples struct {
 }
 
 // KeepExamples takes what the evaluation needs from a corpus, which may then be freed.
-func KeepExamples(corpus *data.Corpus, spec job.Spec, files Files) *Examples {
-	kept := &Examples{trainingSample: eval.TrainingSample(corpus, spec)}
-	kept.validation, kept.validationErr = eval.Validation(corpus, spec)
-	for _, d := range files.watched {
-		kept.trainedOn = append(kept.trainedOn, corpus.CountTrained(d.Examples))
+func KeepExamples(ctx context.Context, corpus *data.Corpus, spec job.Spec, files Files) (_ *Examples, err error) {
+	kept := &Examples{}
+	if kept.trainingSample, err = eval.TrainingSample(ctx, corpus, spec); err != nil {
+		return nil, err
 	}
-	return kept
+	kept.validation, kept.validationErr = eval.Validation(ctx, corpus, spec)
+
+	for _, d := range files.watched {
+		n, err := corpus.CountTrained(ctx, d.Examples)
+		if err != nil {
+			return nil, err
+		}
+		kept.trainedOn = append(kept.trainedOn, n)
+	}
+	return kept, ctx.Err()
 }
 
 // validation returns the validation examples.

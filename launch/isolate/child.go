@@ -12,7 +12,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"carillon/internal/spill"
+	"carillon/data/cache"
 	"carillon/job"
 )
 
@@ -26,6 +26,7 @@ func Command(ctx context.Context, export Exporter, stdin io.Reader, out io.Write
 
 	s := &sender{out: out}
 	r.Worker.Env.OnEvent = s.sendEvent
+	r.Worker.Env.NoDatasetCache = true // When a user deletes an uploaded file, no copy may remain.
 
 	// The reply comes from whichever happens first: the work ends, a limit is exceeded, or the parent exits.
 	replies := make(chan reply, 3)
@@ -56,8 +57,8 @@ func (r request) answer(ctx context.Context, export Exporter, s *sender) (answer
 	return answer
 }
 
-// awaitLimit blocks until this process exceeds MaxMemory or MaxSpill, and returns the error for that limit. The child
-// checks these limits itself, because the parent polls the memory less often, and cannot count the spilled bytes.
+// awaitLimit blocks until this process exceeds MaxMemory or MaxDatasetBytes, and returns the error for that limit. The child
+// checks these limits itself, because the parent polls the memory less often, and cannot count those bytes.
 func (w Worker) awaitLimit() error {
 	if w.MaxMemory > 0 {
 		// Make the garbage collector work harder from 3/4 of the limit. Otherwise mere garbage could exceed the limit.
@@ -71,9 +72,9 @@ func (w Worker) awaitLimit() error {
 		if w.MaxMemory > 0 && heap[0].Value.Uint64() > uint64(w.MaxMemory) {
 			return memoryError(w.MaxMemory)
 		}
-		if w.MaxSpill > 0 && spill.Written() > w.MaxSpill {
+		if w.MaxDatasetBytes > 0 && cache.Written() > w.MaxDatasetBytes {
 			return job.BadInput(fmt.Errorf("the data expands to more than %s, which is the limit for files of this size",
-				humanize.Bytes(uint64(w.MaxSpill))))
+				humanize.Bytes(uint64(w.MaxDatasetBytes))))
 		}
 		<-tick
 	}

@@ -1,7 +1,7 @@
 // Package isolate previews, trains and merges in a child process with limits, for programs that take untrusted data and recipes.
 //
-// A Worker starts a child, sends it one request, and passes its events on. The child monitors its own heap and what it
-// spills to disk. The parent monitors the memory of the child and its nodes, and the size of their directories.
+// A Worker starts a child, sends it one request, and passes its events on. The child monitors its own heap and the datasets
+// that it keeps on disk. The parent monitors the memory of the child and its nodes, and the size of their directories.
 //
 // A small file can need any amount of memory or disk, for example if it is compressed, or has millions of columns. A
 // child that exceeds a limit is stopped, and the caller gets a *job.InputError. If the child exits without a reply, the
@@ -39,8 +39,8 @@ type Worker struct {
 	MaxMemory int64
 	// MaxDisk limits the bytes in TempDir and the run's directory.
 	MaxDisk int64
-	// MaxSpill limits the bytes of text that the child may move from memory to disk.
-	MaxSpill int64
+	// MaxDatasetBytes limits the bytes of records and tokens that the child may keep in temporary files.
+	MaxDatasetBytes int64
 	// MaxClasses limits a classifier's number of classes, because the stored confusion matrix grows with its square.
 	MaxClasses int
 }

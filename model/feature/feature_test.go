@@ -63,11 +63,11 @@ func newJob(t *testing.T, base string, n int, record func(i int) string, keys st
 			base, path, keys)))
 	facts := &recipe.Facts{Base: recipe.Base{Dir: base}}
 	corpus := must(data.Open(t.Context(), r, facts, tasks.Decoder, nil))
-	spec := must(corpus.Resolve(r, facts, must(model.KindOf(base)) == tasks.EncoderDecoder))
+	spec := must(corpus.Resolve(t.Context(), r, facts, must(model.KindOf(base)) == tasks.EncoderDecoder))
 
 	vocabulary := data.Model{Tokenizer: must(tokenizer.Open(base, "")), VocabSize: infertest.Vocab}
-	tokenized := must(corpus.Tokenize(t.Context(), spec, vocabulary, nil))
-	must(tokenized.Write(path + ".shard"))
+	tokenized := must(corpus.Tokenize(t.Context(), spec, vocabulary))
+	must(tokenized.Write(t.Context(), path+".shard"))
 
 	return Job{
 		Settings: model.SettingsOf(spec),

@@ -95,6 +95,25 @@ func openRetrying(ctx context.Context, address string, timeout time.Duration) (o
 	return objstore.Retry(objstore.LimitConcurrency(maxConcurrentCalls, s), retryTimeout), nil
 }
 
+// Bucket opens the user's own files at an s3:// address, whose keys may have any characters. It sends no request.
+func Bucket(address string) (objstore.Reader, error) {
+	a, err := s3.ParseAddress(address)
+	if err != nil {
+		return nil, err
+	}
+	bucket, err := s3.Open(a)
+	if err != nil {
+		return nil, err
+	}
+	bucket.AnyKeys = true
+
+	var s objstore.Store = bucket
+	if a.PerSecond > 0 {
+		s = objstore.RateLimit(a.PerSecond, s)
+	}
+	return objstore.Retry(s, retryTimeout), nil
+}
+
 // IsLocal reports whether an address is the path of a directory.
 func IsLocal(address string) bool { return !strings.Contains(address, "://") }
 

@@ -38,6 +38,9 @@ const maxObject = 5 << 30
 
 // Store keeps objects under a key prefix in an S3 bucket.
 type Store struct {
+	// AnyKeys lets Get and List use keys that objstore.CheckKey rejects, as the user's own files may have them.
+	AnyKeys bool
+
 	address      Address
 	endpoint     string // URL in use
 	core         minio.Core
@@ -190,7 +193,7 @@ func (s *Store) put(ctx context.Context, op, key string, r io.Reader, size int64
 
 // Get implements objstore.Store.
 func (s *Store) Get(ctx context.Context, key string, off, n int64) (io.ReadCloser, objstore.Info, error) {
-	if err := objstore.CheckCall(ctx, key); err != nil {
+	if err := objstore.CheckCall(ctx, key); err != nil && !s.AnyKeys {
 		return nil, objstore.Info{}, err
 	}
 
@@ -252,7 +255,7 @@ func (s *Store) List(ctx context.Context, prefix string, fn func(key string) err
 			}
 
 			// Skip objects with invalid keys, which some other program must have written.
-			if key := strings.TrimPrefix(o.Key, top); objstore.CheckKey(key) == nil {
+			if key := strings.TrimPrefix(o.Key, top); s.AnyKeys || objstore.CheckKey(key) == nil {
 				keys = append(keys, key)
 			}
 			w.reset()

@@ -180,12 +180,16 @@ func countTrained(ctx context.Context, env run.Env, r *run.Run, spec job.Spec, e
 	if err != nil {
 		return 0, fmt.Errorf("its data cannot be read: %w", err)
 	}
-	if _, err := corpus.Describe(spec, spec.TaskType == tasks.Seq2SeqLM); err != nil {
+	if _, err := corpus.Describe(ctx, spec, spec.TaskType == tasks.Seq2SeqLM); err != nil {
 		return 0, fmt.Errorf("its data has changed since: %w", err)
 	}
 
-	if fmt.Sprintf("%x", corpus.Hash()) != r.ExamplesSHA256 {
+	hashes, err := corpus.Hashes(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if hashes.Examples != r.ExamplesSHA256 {
 		return 0, errors.New("its data has changed since")
 	}
-	return corpus.CountTrained(examples), nil
+	return corpus.CountTrained(ctx, examples)
 }

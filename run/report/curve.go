@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/run"
@@ -60,6 +61,32 @@ func objectiveLines(steps run.Curve) (lines []string) {
 	for _, name := range slices.Sorted(maps.Keys(steps[0].Objective)) {
 		first, last := steps.ObjectiveMeans(name)
 		lines = append(lines, fmt.Sprintf("%s: from %.4f to %.4f", name, first, last))
+	}
+	return lines
+}
+
+// datasetLines returns a line for each dataset with its first and its last validation loss, if several have validation examples.
+func datasetLines(r run.Record, steps run.Curve) (lines []string) {
+	evaluated := slices.DeleteFunc(slices.Clone(steps), func(m train.Metrics) bool { return m.EvalLosses == nil })
+	spec, err := recipe.DecodeSpec(r.Origin.Spec)
+	if len(evaluated) == 0 || err != nil {
+		return nil
+	}
+
+	first := evaluated[0]
+	last := evaluated[len(evaluated)-1]
+	name := last.LossName()
+
+	for i, d := range slices.Concat(spec.Datasets, spec.TestDatasets) {
+		if i >= min(len(first.EvalLosses), len(last.EvalLosses)) || first.EvalLosses[i] == nil || last.EvalLosses[i] == nil {
+			continue
+		}
+
+		line := fmt.Sprintf("validation %s of %s: ", name, d.Path)
+		if first.Step < last.Step {
+			line += fmt.Sprintf("%.4f after step %d, ", name.Of(*first.EvalLosses[i]), first.Step)
+		}
+		lines = append(lines, line+fmt.Sprintf("%.4f after step %d", name.Of(*last.EvalLosses[i]), last.Step))
 	}
 	return lines
 }

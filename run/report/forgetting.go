@@ -3,7 +3,6 @@ package report
 import (
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -28,7 +27,7 @@ func watchedName(f run.Forgetting) string {
 	if f.File == job.WatchGeneral {
 		return "general text"
 	}
-	return filepath.Base(f.File)
+	return job.BaseName(f.File)
 }
 
 // watchedMetrics are shown for a watched file besides the loss, as far as the task measures them.

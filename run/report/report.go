@@ -107,7 +107,7 @@ func page(r *run.Run, steps run.Curve, timeline run.Timeline, curveHTML, forgett
 		"Task":            r.Task.Wording().Name,
 		"Settings":        settings(r.Record),
 		"Loss":            r.Task.LossName(),
-		"Objective":       objectiveLines(steps),
+		"Objective":       slices.Concat(datasetLines(r.Record, steps), objectiveLines(steps)),
 		"Curve":           curveHTML,
 		"Machines":        MachineChanges(steps, timeline),
 		"NotReproducible": NotReproducible,

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/job"
 	"carillon/run"
 )
 
@@ -29,7 +30,8 @@ func title(r *run.Run) string {
 		return name
 	}
 
-	dataDir := filepath.Dir(datasets[0].Path)
+	location, _ := job.CutS3Settings(datasets[0].Path)
+	dataDir := filepath.Dir(location)
 	return filepath.Join(filepath.Base(dataDir), name)
 }
 

@@ -1,6 +1,7 @@
 package track
 
 import (
+	"fmt"
 	"maps"
 	"path"
 	"regexp"
@@ -74,6 +75,11 @@ func stepPoints(steps []train.Metrics, earliest, now time.Time) (points []point)
 		add("train/tokens_per_second", m.TokensPerSecond)
 		if m.EvalLoss != nil {
 			add("eval/"+string(loss), loss.Of(*m.EvalLoss))
+		}
+		for i, ofDataset := range m.EvalLosses {
+			if ofDataset != nil {
+				add(fmt.Sprintf("eval/dataset_%d_%s", i, loss), loss.Of(*ofDataset))
+			}
 		}
 		if m.EvalAccuracy != nil {
 			add("eval/accuracy", *m.EvalAccuracy)

@@ -33,15 +33,15 @@ func trained(t *testing.T, changes ...string) (*predict.Model, *eval.Data) {
 	facts := &recipe.Facts{}
 	dir := t.TempDir()
 	corpus := must(data.Open(t.Context(), r, facts, tasks.Decoder, nil))
-	spec := must(corpus.Resolve(r, facts, false))
+	spec := must(corpus.Resolve(t.Context(), r, facts, false))
 
-	fitted := must(words.Fit(corpus.Examples(), spec.Labels, 1))
+	fitted := must(words.Fit(must(corpus.Examples(t.Context())), spec.Labels, 1))
 	fitted.InputFormat = spec.Input
 	must(0, fitted.Save(dir))
 
 	m := must(predict.Open(t.Context(), carillon.Env{}, dir))
 	t.Cleanup(func() { m.Close() })
-	return m, must(eval.Validation(corpus, spec))
+	return m, must(eval.Validation(t.Context(), corpus, spec))
 }
 
 func wantText(t *testing.T, r *audit.Report, parts ...string) {

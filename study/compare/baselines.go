@@ -53,7 +53,7 @@ func trainingExamples(ctx context.Context, p *carillon.Plan) ([]schema.Example, 
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(slices.Clone(corpus.Examples()), func(x schema.Example) bool { return x.Validation }), nil
+	return corpus.TrainingSample(ctx, corpus.Len(), nil)
 }
 
 // addConstant inserts the baseline that always predicts the same, such as the majority class, as the first row.

@@ -11,7 +11,6 @@ import (
 
 	"carillon"
 	"carillon/checkpoint"
-	"carillon/checkpoint/inputs"
 	"carillon/job"
 	"carillon/objstore"
 	"carillon/objstore/open"
@@ -103,10 +102,7 @@ func (x *reproduction) copyToNewStore(ctx context.Context, from objstore.Store, 
 		return err
 	}
 
-	if err := checkpoint.Copy(ctx, from, start, to, x.plan.Recipe.Name); err != nil {
-		return err
-	}
-	return x.putShard(ctx, to)
+	return checkpoint.Copy(ctx, from, start, to, x.plan.Recipe.Name)
 }
 
 // findStart returns the checkpoint of step x.From, or the newest if a rollback has left several of that step. If there is
@@ -138,19 +134,4 @@ func (x *reproduction) newStore(ctx context.Context) (objstore.Store, error) {
 		address = cluster.Store
 	}
 	return open.Interactive(ctx, address)
-}
-
-// putShard stores the tokenized data, where a resumed job looks for it.
-func (x *reproduction) putShard(ctx context.Context, to objstore.Store) error {
-	f, err := os.Open(x.shardPath())
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-
-	info, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	return inputs.Put(ctx, to, checkpoint.ShardKey(x.run.DataSHA256), f, info.Size())
 }

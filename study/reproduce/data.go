@@ -12,7 +12,8 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"github.com/zeebo/xxh3"
 
-	"carillon/checkpoint"
+	"carillon/checkpoint/shards"
+	"carillon/data"
 	"carillon/run"
 	"carillon/shard"
 )
@@ -20,12 +21,12 @@ import (
 // compareData compares the current data with the data of the original run, and reports changed files and records
 // in x.result. hash is the hash of the current tokenized data.
 func (x *reproduction) compareData(ctx context.Context, hash string) error {
-	corpus, err := x.plan.Corpus(ctx, x.env)
+	hashes, err := x.plan.DataHashes(ctx, x.env)
 	if err != nil {
 		return err
 	}
 
-	files := changedFiles(corpus.FileHashes(), x.run.Origin.DataFiles)
+	files := changedFiles(hashes.Files, x.run.Origin.DataFiles)
 	if hash == x.run.DataSHA256 {
 		if files != nil {
 			x.result.warn("%s has changed, but only in parts that training does not read", strings.Join(files, ", "))
@@ -35,8 +36,8 @@ func (x *reproduction) compareData(ctx context.Context, hash string) error {
 
 	// The tokens differ. If the examples or the files are unchanged, the data is not to blame. The cause is then the
 	// tokenizer or a setting, such as the validation split, and other checks report it.
-	sameExamples := fmt.Sprintf("%x", corpus.Hash()) == x.run.ExamplesSHA256
-	sameFiles := files == nil && len(x.run.Origin.DataFiles) == len(corpus.FileHashes())
+	sameExamples := hashes.Examples == x.run.ExamplesSHA256
+	sameFiles := files == nil && len(x.run.Origin.DataFiles) == len(hashes.Files)
 	if sameExamples || sameFiles {
 		return nil
 	}
@@ -79,7 +80,10 @@ func (x *reproduction) compareShards(ctx context.Context) string {
 	}
 	defer original.Close()
 
-	added, removed := x.diffRows(original)
+	added, removed, err := x.diffRows(ctx, original)
+	if err != nil {
+		return fmt.Sprintf("; which ones is unknown (%v)", err)
+	}
 	suffix := ": " + describeRowChanges(added, removed)
 
 	step, ok := x.firstDifferentStep(original)
@@ -114,29 +118,26 @@ func (x *reproduction) openRunsShard(ctx context.Context) (*shard.Set, error) {
 		return nil, err
 	}
 
-	r, _, err := store.Get(ctx, checkpoint.ShardKey(x.run.DataSHA256), 0, -1)
-	if err != nil {
-		return nil, err
-	}
-	defer r.Close()
-	return shard.Receive(x.shardPath()+".run", x.run.DataSHA256, r)
+	return shards.Fetch(ctx, store, x.run.DataSHA256, x.shardPath()+".run", func(done, total int64) {
+		x.env.Progress("downloading the run's tokenized dataset, MB", int(done/1e6), int(total/1e6))
+	})
 }
 
 // diffRows compares the current tokenized rows with the original ones, ignoring their order. It returns the file and
 // line of each added row, and the number of removed rows. An edited row counts as both added and removed.
-func (x *reproduction) diffRows(original *shard.Set) (added []string, removed int) {
+func (x *reproduction) diffRows(ctx context.Context, original *shard.Set) (added []string, removed int, err error) {
 	unmatched := countRows(original)
 	removed = original.Len() + original.ValidationLen()
 
-	for row, sources := range x.plan.Rows() {
-		if key := keyOf(row); unmatched[key] > 0 {
+	err = x.plan.EachRow(ctx, func(row data.Row) {
+		if key := keyOf(row.Example); unmatched[key] > 0 {
 			unmatched[key]--
 			removed--
 		} else {
-			added = append(added, strings.Join(sources, " + "))
+			added = append(added, strings.Join(row.From(), " + "))
 		}
-	}
-	return added, removed
+	})
+	return added, removed, err
 }
 
 // maxPlaces limits how many changed records a message lists by file and line.

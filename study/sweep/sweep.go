@@ -108,7 +108,7 @@ func withoutTestSet(p *carillon.Plan) []string {
 		return nil
 	}
 
-	size := cmp.Or(recipe.ValidationSize(p.Report().Examples), 0.2)
+	size := cmp.Or(recipe.Split{Examples: p.Report().Examples}.ValidationSize(), 0.2)
 	return []string{"test_datasets=[]", fmt.Sprint("val_set_size=", size)}
 }
 

@@ -44,7 +44,10 @@ func (s *Series) crossValidation(ctx context.Context, r Result) (*CrossValidatio
 	if err != nil {
 		return nil, err
 	}
-	all := r.Outcomes.InOrderOf(corpus, len(s.Plan.Spec.Datasets))
+	all, err := r.Outcomes.InOrderOf(ctx, corpus, len(s.Plan.Spec.Datasets))
+	if err != nil {
+		return nil, err
+	}
 
 	v := &CrossValidation{
 		Metric:      s.Metric.Key,

@@ -68,7 +68,7 @@ func Open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, d
 		return nil, err
 	}
 
-	corpus, err := p.Corpus(ctx, s.user)
+	hashes, err := p.DataHashes(ctx, s.user)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +82,7 @@ func Open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, d
 		Question:       strings.TrimPrefix(fmt.Sprintf("%s, by %s with %d folds", description, s.Metric.Key, cfg.Folds), ", "),
 		Spec:           p.Spec,
 		BaseSHA256:     fmt.Sprintf("%x", baseHash),
-		ExamplesSHA256: fmt.Sprintf("%x", corpus.Hash()),
+		ExamplesSHA256: hashes.Examples,
 	})
 	return s, err
 }

@@ -238,7 +238,7 @@ func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o
 	if err != nil {
 		return nil, err
 	}
-	validation, err := eval.Validation(corpus, s.scoring(p))
+	validation, err := eval.Validation(ctx, corpus, s.scoring(p))
 	if err != nil {
 		return nil, err
 	}

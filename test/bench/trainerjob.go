@@ -118,8 +118,8 @@ func (t *trainerJob) addExamples(set *shard.Set) {
 		}
 	}
 
-	for i := range set.EvalBatches(sampler) {
-		set.EvalBatch(&b, sampler, i)
+	for i := range set.EvalBatches(sampler, 0) {
+		set.EvalBatch(&b, sampler, 0, i)
 		t.Validation = append(t.Validation, examplesOf(&b, task)...)
 	}
 }

@@ -31,10 +31,15 @@ type bucket struct {
 
 func newBucket(w *world) *bucket {
 	b := &bucket{Mem: &objstore.Mem{}, w: w}
-	for hash, data := range shardBytes {
-		if err := objstore.PutOnce(w.ctx, b.Mem, checkpoint.ShardKey(hash.String()), data); err != nil {
-			w.t.Fatal(err)
+	err := storedShards.List(w.ctx, "", func(key string) error {
+		data, _, err := objstore.ReadAll(w.ctx, storedShards, key)
+		if err != nil {
+			return err
 		}
+		return objstore.PutOnce(w.ctx, b.Mem, key, data)
+	})
+	if err != nil {
+		w.t.Fatal(err)
 	}
 	return b
 }

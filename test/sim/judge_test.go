@@ -129,7 +129,7 @@ func isSameStep(a, b train.Record) bool {
 	if a.Digest != b.Digest || a.Counters != b.Counters {
 		return false
 	}
-	return a.EvalCounters == nil || b.EvalCounters == nil || *a.EvalCounters == *b.EvalCounters
+	return a.Eval == nil || b.Eval == nil || reflect.DeepEqual(a.Eval, b.Eval)
 }
 
 // sawEntry checks an entry that a ledger has applied. before and after are the entry's job, and may be nil.

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"cmp"
+	"context"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
@@ -15,10 +16,12 @@ import (
 	"time"
 
 	"carillon/checkpoint"
+	"carillon/checkpoint/shards"
 	"carillon/cluster/wire"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
+	"carillon/objstore"
 	"carillon/shard"
 	"carillon/train"
 )
@@ -63,10 +66,10 @@ var (
 
 // TestMain builds the datasets, and creates the cache directory that all nodes share.
 var (
-	shardBytes  = map[shard.Hash][]byte{}
-	shardHashes = map[tasks.Task]shard.Hash{} // the default dataset of each task
-	largeShard  shard.Hash                    // a dataset that fills all lanes of a step, if their number divides 960
-	cacheDir    string
+	storedShards = &objstore.Mem{}
+	shardHashes  = map[tasks.Task]shard.Hash{} // the default dataset of each task
+	largeShard   shard.Hash                    // a dataset that fills all lanes of a step, if their number divides 960
+	cacheDir     string
 )
 
 // validationBatches is how many batches an evaluation has.
@@ -125,8 +128,7 @@ func buildShard(task tasks.Task, n int) (shard.Hash, error) {
 		return hash, err
 	}
 
-	shardBytes[hash], err = os.ReadFile(path)
-	return hash, err
+	return hash, shards.Put(context.Background(), storedShards, path, func(int64, int64) {})
 }
 
 // submission returns the job as a user submits it. otherKeys are recipe keys that must not change the result.

@@ -17,6 +17,7 @@ import (
 	"carillon"
 	"carillon/backend"
 	"carillon/backend/backendtest"
+	"carillon/data"
 	"carillon/export"
 	"carillon/export/infertest"
 	"carillon/internal/testtool"
@@ -120,11 +121,14 @@ func checkRows(t *testing.T, p *carillon.Plan, layouts []chatLayout, ids map[str
 	task := p.Spec.TaskType
 
 	rows := map[string][][]int32{}
-	for example, from := range p.Rows() {
-		name, _, _ := strings.Cut(filepath.Base(from[0]), ".")
+	err := p.EachRow(t.Context(), func(example data.Row) {
+		name, _, _ := strings.Cut(filepath.Base(example.From()[0]), ".")
 		for _, row := range example.Rows(task) {
 			rows[name] = append(rows[name], slices.Clone(row.Tokens))
 		}
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 
 	for _, l := range layouts {

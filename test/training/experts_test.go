@@ -69,7 +69,7 @@ func TestExpertsWorkWithOtherFeatures(t *testing.T) {
 			m := must(predict.Open(t.Context(), env, merged))
 			defer m.Close()
 
-			d := must(eval.Validation(must(p.Corpus(t.Context(), env)), p.Spec))
+			d := must(eval.Validation(t.Context(), must(p.Corpus(t.Context(), env)), p.Spec))
 			got := must(eval.EvaluateData(t.Context(), m, d, eval.Options{})).Scores().Values[metrics.Loss]
 			if want := r.Scores.Values[metrics.Loss]; math.Abs(got-want) > 1e-4 {
 				t.Errorf("the merged model has the loss %v, and the run %v", got, want)

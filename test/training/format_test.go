@@ -1,6 +1,7 @@
 package training
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -46,7 +47,7 @@ func recipeOfRecord(t *testing.T, base, record string, set ...string) carillon.R
 
 // firstText returns the text of a plan's first row.
 func firstText(p *carillon.Plan) string {
-	return must(model.OpenTokenizer(p.Spec.BaseModel)).Decode(p.Preview(2)[0].Tokens)
+	return must(model.OpenTokenizer(p.Spec.BaseModel)).Decode(must(p.Preview(context.Background(), 2))[0].Tokens)
 }
 
 func checkResumesAlike(t *testing.T, p *carillon.Plan) {

@@ -21,7 +21,7 @@ func TestTrainFreesTheRecordsAndEvaluatesWithoutTheirFile(t *testing.T) {
 	want := must(carillon.Train(t.Context(), env, newPlan(), carillon.TrainOptions{}))
 
 	p := newPlan()
-	examples := weak.Make(&must(p.Corpus(t.Context(), env)).Examples()[0])
+	examples := weak.Make(must(p.Corpus(t.Context(), env)))
 
 	freed := false
 	listening := env

@@ -20,6 +20,7 @@ import (
 	"text/template"
 
 	"carillon"
+	"carillon/data"
 	"carillon/data/chat"
 	"carillon/data/schema"
 	"carillon/eval"
@@ -212,7 +213,7 @@ func (u *use) evaluate(t *testing.T, p *carillon.Plan) {
 	m := must(predict.Open(t.Context(), env, u.run))
 	defer m.Close()
 
-	d := must(eval.Validation(must(p.Corpus(t.Context(), env)), p.Spec))
+	d := must(eval.Validation(t.Context(), must(p.Corpus(t.Context(), env)), p.Spec))
 	outcome := must(eval.EvaluateData(t.Context(), m, d, eval.Options{Answers: 1})).Outcomes[0]
 	u.Want = outcome.Prediction
 	u.Want.Answer = string([]rune(u.Want.Answer)) // JSON replaces each invalid byte in the same way.
@@ -235,7 +236,12 @@ func (u *use) evaluate(t *testing.T, p *carillon.Plan) {
 		_, _, u.Text2, _ = outcome.Example.Question()
 	}
 
-	for x := range p.Rows() {
+	var rows []data.Row
+	if err := p.EachRow(t.Context(), func(row data.Row) { rows = append(rows, row) }); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, x := range rows {
 		if !x.Validation || !u.Task.Generates() {
 			continue
 		}

@@ -208,7 +208,7 @@ func TestAClassifierOfPairsRefusesOneText(t *testing.T) {
 	defer m.Close()
 
 	single := must(classes.planOnEmbeddings(t, classes.file(t, 100, 4, ""), ""))
-	d := must(eval.Validation(must(single.Corpus(t.Context(), env)), single.Spec))
+	d := must(eval.Validation(t.Context(), must(single.Corpus(t.Context(), env)), single.Spec))
 	if _, err := eval.EvaluateData(t.Context(), m, d, eval.Options{}); !strings.Contains(fmt.Sprint(err), "trained on pairs") {
 		t.Errorf("an evaluation gives %v", err)
 	}

@@ -5,8 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
+
+	"carillon/job"
 
 	"github.com/spf13/cobra"
 )
@@ -50,7 +51,7 @@ func (f initFlags) run(cmd *cobra.Command, file string) error {
 		return err
 	}
 
-	name, _, _ := strings.Cut(filepath.Base(file), ".")
+	name, _, _ := strings.Cut(job.BaseName(file), ".")
 	out := cmp.Or(f.out, name+".yaml")
 	if err := createFile(out, text); err != nil {
 		return err

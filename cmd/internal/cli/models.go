@@ -11,6 +11,7 @@ import (
 
 	"carillon"
 	"carillon/data/records"
+	"carillon/job"
 )
 
 // aboutModels is the last paragraph in the help of each command that takes a MODEL.
@@ -80,7 +81,7 @@ func parseModels(cmd *cobra.Command, args []string) (models []carillon.NamedMode
 func looksLikeInput(arg string) bool {
 	info, err := os.Stat(arg)
 	if err != nil {
-		return strings.Contains(arg, " ")
+		return strings.Contains(arg, " ") || job.IsInS3(arg)
 	}
 	return !info.IsDir() && records.IsFileName(arg)
 }

@@ -13,6 +13,7 @@ import (
 
 	"carillon"
 	"carillon/data/records"
+	"carillon/job"
 	"carillon/run"
 )
 
@@ -98,7 +99,7 @@ func (f predictFlags) run(cmd *cobra.Command, model string, args []string) error
 	p := &predictor{cmd: cmd, view: v, model: m, inputs: inputs, options: f.generation.PredictOptions}
 	defer p.reportCuts(cmd)
 
-	name := filepath.Base(data.Path)
+	name := job.BaseName(data.Path)
 	readsJSON := strings.Contains(name, ".json") || strings.Contains(name, ".ndjson")
 	answersOnePrompt := m.Task.Generates() && len(args) == 1 && args[0] != "-"
 
@@ -157,6 +158,10 @@ func fileOf(args []string) (string, error) {
 	}
 
 	arg := args[0]
+	if job.IsInS3(arg) {
+		return arg, nil
+	}
+
 	info, err := os.Stat(arg)
 	if err == nil && info.Mode().IsRegular() {
 		return arg, nil

@@ -54,6 +54,12 @@ func (f previewFlags) run(cmd *cobra.Command, file string) error {
 		return err
 	}
 
+	rows, err := p.Preview(cmd.Context(), f.n)
+	if err != nil {
+		v.end()
+		return err
+	}
+
 	sampled, err := carillon.SampleAnswers(cmd.Context(), env, p, f.n)
 	v.end()
 	if err != nil {
@@ -61,7 +67,7 @@ func (f previewFlags) run(cmd *cobra.Command, file string) error {
 	}
 
 	defer p.AnnounceSettings(env)
-	preview := report.Preview{Objective: p.Spec.Objective, Rows: p.Preview(f.n), Report: p.Report(), Sampled: sampled}
+	preview := report.Preview{Objective: p.Spec.Objective, Rows: rows, Report: p.Report(), Sampled: sampled}
 	if wantsJSON(cmd) {
 		return preview.WriteJSON(cmd.OutOrStdout())
 	}

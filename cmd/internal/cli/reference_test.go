@@ -125,8 +125,10 @@ func describeFlag(f *pflag.Flag) string {
 
 // ownVariables completes a sentence about each of Carillon's own environment variables.
 var ownVariables = map[string]string{
-	"CARILLON_API_KEY":               "is the key that `verify --url` sends to a server",
-	"CARILLON_COORDINATORS":          "is the default of `--coordinators`",
+	"CARILLON_API_KEY":      "is the key that `verify --url` sends to a server",
+	"CARILLON_COORDINATORS": "is the default of `--coordinators`",
+	"CARILLON_DATASET_CACHE_LIMIT": "limits the [dataset cache](../guides/data.md#large-datasets), as in `200GB`. " +
+		"The default is `20%` of the disk, and `0` turns it off",
 	"CARILLON_DEVICE_MEMORY":         "limits the memory that is used on each device, as in `20GB`",
 	"CARILLON_FAKEGPU_FAILS":         "makes a device of the [fake GPU](backends.md#the-fake-gpu) fail",
 	"CARILLON_FORWARDED_CREDENTIALS": "is set by `launch` on its hosts, and names the file with your credentials for the store",

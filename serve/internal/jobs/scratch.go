@@ -16,10 +16,10 @@ const (
 	maxHelpers  = 2         // processes for previews and merges; each gets a quarter of a job's memory
 	maxClasses  = 1000
 
-	// A job's temporary files may take minSpill + spillFactor*(size of its uploads) bytes. The factor is large because
+	// A job's temporary files may take minDatasetBytes + datasetFactor*(size of its uploads) bytes. The factor is large because
 	// uploads may be compressed.
-	minSpill    = 256 << 20
-	spillFactor = 50
+	minDatasetBytes = 256 << 20
+	datasetFactor   = 50
 
 	// maxExports is how many exported checkpoints stay on the disk.
 	maxExports = 4
@@ -40,21 +40,21 @@ type scratchSpace struct {
 // remove its TempDir.
 func (s *scratchSpace) newProcess(id string, r Request, memory int64) (process isolate.Worker, err error) {
 	process = isolate.Worker{
-		Env:        s.config.Env,
-		MaxMemory:  memory,
-		MaxDisk:    s.config.JobDisk,
-		MaxSpill:   minSpill,
-		MaxClasses: maxClasses,
+		Env:             s.config.Env,
+		MaxMemory:       memory,
+		MaxDisk:         s.config.JobDisk,
+		MaxDatasetBytes: minDatasetBytes,
+		MaxClasses:      maxClasses,
 	}
 	process.Env.OnEvent = nil
 
 	for _, f := range s.files.List() {
 		if f.ID == r.TrainingFile || f.ID == r.ValidationFile {
-			process.MaxSpill += spillFactor * f.Bytes
+			process.MaxDatasetBytes += datasetFactor * f.Bytes
 		}
 	}
 	if s.config.JobDisk != 0 {
-		process.MaxSpill = min(process.MaxSpill, s.config.JobDisk)
+		process.MaxDatasetBytes = min(process.MaxDatasetBytes, s.config.JobDisk)
 	}
 
 	if err := durable.MkdirAll(s.config.scratchDir(), 0o700); err != nil {
