@@ -188,7 +188,7 @@ func TestAShardOfVersion1IsRefused(t *testing.T) {
 	}
 
 	_, err := Open(path)
-	if want := path + ": format version 1; this program reads versions 2 or 3: build the shard again from its data"; err == nil ||
+	if want := path + ": format version 1; this program reads versions 2 to 4: build the shard again from its data"; err == nil ||
 		!strings.Contains(err.Error(), want) {
 		t.Errorf("err = %v; want %q", err, want)
 	}
