@@ -125,3 +125,7 @@ require (
 	golang.org/x/tools v0.52.0 // indirect
 	k8s.io/klog/v2 v2.140.0 // indirect
 )
+
+// This old version also contains the package compute/metadata. A dependency's dependencies ask for it, and a program that
+// uses Carillon in a workspace would fail to build with "ambiguous import".
+exclude cloud.google.com/go v0.34.0
