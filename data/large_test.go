@@ -295,6 +295,17 @@ func TestOneRecordBeyondTheSampleCounts(t *testing.T) {
 		t.Errorf("the only list of labels is not split: %v", err)
 	}
 
+	// A column with one rare class is not constant, also inside an object.
+	for _, column := range []string{`"x": %q`, `"about": {"x": %q}`} {
+		rare := `{"text": "a text that is not like the others", ` + fmt.Sprintf(column, "fraud") + "}"
+		usual := `{"text": "the text %d of kind %d has some words", ` + fmt.Sprintf(column, "ok") + "}"
+
+		examples, _, err = read(t.Context(), withOdd(rare, usual))
+		if err != nil || examples[odd].Label != "fraud" {
+			t.Errorf("%s is not read as the class: %v", rare, err)
+		}
+	}
+
 	d = withOdd(`{"text": "some text", "label": "rare"}`, `{"text": "the text %d", "label": "class%d"}`)
 	d.Limit = 50
 	_, report, err := read(t.Context(), d)

@@ -244,11 +244,11 @@ func (f *datasetFiles) countSelected() int {
 }
 
 // sample returns the well-formed records from which the roles of the columns are inferred, in the order of the files. It includes
-// records that the split and limit settings exclude, the first stored record with each field, and those in more. whole is set
+// records that the split and limit settings exclude, the first stored records of each kind, and those in more. whole is set
 // if the sample has all records.
 func (f *datasetFiles) sample(more []int) (sample []records.Record, whole bool, _ error) {
 	n := f.stored.Len()
-	chosen := slices.Concat(f.stored.FirstWithEachField(), more)
+	chosen := slices.Concat(f.stored.FirstOfEachKind(), more)
 
 	size := 0
 	for k := range min(n, sampleRecords) {

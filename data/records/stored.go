@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"carillon/data/cache"
 	"carillon/data/ordered"
@@ -20,7 +21,7 @@ type Stored struct {
 // contents describes stored records.
 type contents struct {
 	Files  []*storedFile
-	Firsts []int // the records that are the first to have some field
+	Firsts []int // the records that are the first with some field, with a value in it, or with a second value
 }
 
 // storedFile is a File together with those of its unexported fields that its records need.
@@ -56,11 +57,18 @@ type Writer struct {
 
 	contents
 	files  []*File // the originals of contents.Files
-	fields map[string]bool
+	fields map[string]*seenField
+}
+
+// seenField is what the records so far have had in a field.
+type seenField struct {
+	hasValue bool
+	first    string // the first value as text
+	varies   bool   // whether another value has followed
 }
 
 // NewWriter returns a writer that fills a list.
-func NewWriter(list *cache.Writer) *Writer { return &Writer{list: list, fields: map[string]bool{}} }
+func NewWriter(list *cache.Writer) *Writer { return &Writer{list: list, fields: map[string]*seenField{}} }
 
 // Add stores a record. bad is nil, or says why the record is malformed.
 func (w *Writer) Add(r Record, bad *Error) error {
@@ -106,24 +114,51 @@ func (w *Writer) Add(r Record, bad *Error) error {
 	return w.list.Append(e.Item())
 }
 
-// noteFields adds the next record to w.Firsts if it has a new field.
+// noteFields adds the next record to w.Firsts if it shows something new about a field.
 func (w *Writer) noteFields(r Record) {
 	if len(w.Firsts) == maxFirsts {
 		return
 	}
 
-	known := len(w.fields)
+	isFirst := w.Firsts == nil
 	for name, value := range r.Fields {
-		// Parquet and CSV give every record every column, so the first with a value matters, too.
-		w.fields[name] = true
-		if !Missing(value) {
-			w.fields[name+"\x00"] = true
-		}
+		isFirst = w.noteField(name, value) || isFirst
 	}
 
-	if len(w.fields) > known || w.Firsts == nil {
+	if isFirst {
 		w.Firsts = append(w.Firsts, w.count)
 	}
+}
+
+// noteField reports whether a field is new, has its first value, or has its second distinct value. Without such records, a sample
+// would miss a rare field, or would take a column with a rare class for an empty or a constant one.
+func (w *Writer) noteField(name string, value any) (isFirst bool) {
+	seen := w.fields[name]
+	if seen == nil {
+		seen = &seenField{}
+		w.fields[name] = seen
+		isFirst = true
+	}
+
+	if object, ok := value.(ordered.Object); ok {
+		for _, pair := range object {
+			isFirst = w.noteField(name+"."+pair.Key, pair.Value) || isFirst
+		}
+		return isFirst
+	}
+	if seen.varies || Missing(value) {
+		return isFirst
+	}
+
+	text := strings.TrimSpace(Text(value))
+	if !seen.hasValue {
+		seen.hasValue = true
+		seen.first = text
+		return true
+	}
+
+	seen.varies = text != seen.first
+	return seen.varies
 }
 
 // hasExactly reports whether the record's columns and its fields are those with the given names, of which there must be some.
@@ -210,8 +245,8 @@ func (s *Stored) Size(i int) int { return s.list.Size(i) }
 // Hash identifies the records, with the names and the notes of their files.
 func (s *Stored) Hash() cache.Key { return s.list.Hash() }
 
-// FirstWithEachField returns the indexes of the first record that has each field, and of the first that has a value in it.
-func (s *Stored) FirstWithEachField() []int { return s.Firsts }
+// FirstOfEachKind returns the indexes of the first record that has each field, and of the first two with different values in it.
+func (s *Stored) FirstOfEachKind() []int { return s.Firsts }
 
 // Notes returns the notes of the records' files.
 func (s *Stored) Notes() []string {
