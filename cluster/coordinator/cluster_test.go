@@ -200,6 +200,7 @@ func TestAPromotionDoesNotUndoARemoval(t *testing.T) {
 	for _, m := range c.members {
 		testtool.Until(t, "that "+m.cfg.ID+" votes", m.coordinator().votes)
 	}
+	c.awaitReports()
 
 	victim := "c1"
 	if c.cluster().Leader == "c1" {
@@ -239,6 +240,8 @@ func TestAPromotionDoesNotUndoARemoval(t *testing.T) {
 // checkRemoval removes one of three coordinators. It must end, and the other two must go on.
 func checkRemoval(t *testing.T, c *testCluster, victim string) {
 	t.Helper()
+	c.awaitReports()
+
 	id, err := c.cluster().CoordinatorID(victim)
 	if err != nil {
 		t.Fatal(err)
@@ -255,6 +258,17 @@ func checkRemoval(t *testing.T, c *testCluster, victim string) {
 	}
 	if now := names(c.cluster().Coordinators); len(now) != 2 || slices.Contains(now, victim) {
 		t.Errorf("%v vote", now)
+	}
+}
+
+// awaitReports waits until each coordinator has heard from all others. Until then, a leader refuses removals, because it cannot
+// know that a majority would remain.
+func (c *testCluster) awaitReports() {
+	for name, m := range c.members {
+		coordinator := m.coordinator()
+		testtool.Until(c.t, "that "+name+" hears the others", func() bool {
+			return len(coordinator.otherReports(time.Now())) == len(c.members)-1
+		})
 	}
 }
 
