@@ -68,7 +68,9 @@ type seenField struct {
 }
 
 // NewWriter returns a writer that fills a list.
-func NewWriter(list *cache.Writer) *Writer { return &Writer{list: list, fields: map[string]*seenField{}} }
+func NewWriter(list *cache.Writer) *Writer {
+	return &Writer{list: list, fields: map[string]*seenField{}}
+}
 
 // Add stores a record. bad is nil, or says why the record is malformed.
 func (w *Writer) Add(r Record, bad *Error) error {
