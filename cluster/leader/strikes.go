@@ -36,10 +36,21 @@ func recordStrike(v *view) decision {
 		reason := cmp.Or(s.Node, s.Machine) + ": " + s.Error
 		s.Error = wire.Shorten(s.Error, 2*maxDetailSize)
 		s.Agent = v.agentOf(s.Machine)
-		s.Step = max(s.Step, v.step())
+		s.Step = max(s.Step, v.step(), v.furthestStepOn(s.Machine))
 		return decision{entry: &ledger.Entry{Strike: &s}, reason: reason}
 	}
 	return decision{}
+}
+
+// furthestStepOn returns the highest step that a node of a machine has reported. By the time that a crash is recorded, a spare may have
+// taken the job back to its checkpoint. With that step, a later crash at the same point would look like progress.
+func (v *view) furthestStepOn(machine string) (step uint64) {
+	for _, n := range v.nodes {
+		if n.machine() == machine && v.speaksForJob(n.heartbeat) {
+			step = max(step, n.heartbeat.Step)
+		}
+	}
+	return step
 }
 
 // reportedStrikes returns the failures in the last heartbeats.
