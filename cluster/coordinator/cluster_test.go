@@ -152,6 +152,7 @@ func TestRevokedCoordinatorsLeaveTheVoters(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	c := newTestCluster(t, pkitest.New(t), "c1", "c2", "c3")
+	c.awaitReports()
 	leader := c.cluster().Leader
 
 	for name := range c.members {

@@ -289,6 +289,8 @@ func TestRevokedLeaderIsReplaced(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	c := newTestCluster(t, pkitest.New(t), "c1", "c2", "c3")
+	c.awaitReports()
+
 	revoked := c.cluster().Leader
 	if err := c.request(api.VerbRevoke, "coordinator/"+revoked, nil); err != nil {
 		t.Fatal(err)
