@@ -43,7 +43,7 @@ func ExampleOpen() {
 	model, err := carillon.Open(ctx, carillon.Env{}, "demo/base")
 	check(err)
 	defer model.Close()
-	result, err := model.Evaluate(ctx, "eval/general.txt")
+	result, err := model.Evaluate(ctx, "data/general.txt")
 	check(err)
 	scores := result.Scores()
 	fmt.Printf("%d of %d records, %.1f bits per byte\n", scores.Examples, scores.Records, scores.Values["bits_per_byte"])

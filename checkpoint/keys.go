@@ -55,6 +55,9 @@ func ModelKey(hash string) string { return "models/" + hash + ".json" }
 // ModelPieceKey returns the key of a piece of a base model's file, given the piece's hash in hex.
 func ModelPieceKey(hash string) string { return "models/pieces/" + hash }
 
+// ModelFileKey returns the key of the list of a file's pieces, given the SHA-256 of the whole file.
+func ModelFileKey(hash string) string { return "models/files/" + hash + ".json" }
+
 // manifestPrefix starts the last part of a manifest's key.
 const manifestPrefix = "manifest-"
 

@@ -64,19 +64,38 @@ type Eval struct {
 	// Datasets divides Counters among the recipe's datasets and then its test_datasets. It is nil if all validation examples are from
 	// one of them.
 	Datasets []allreduce.Counters `json:"datasets,omitempty"`
+
+	// Watched has the counters of each file on which the nodes measure forgetting. They are not part of Counters.
+	Watched []allreduce.Counters `json:"watched,omitempty"`
 }
 
-// NewEval returns the evaluation that has the given counters for each dataset.
-func NewEval(step uint64, datasets []allreduce.Counters) Eval {
+// NewEval returns the evaluation that has the given counters for each dataset, and for each watched file.
+func NewEval(step uint64, datasets, watched []allreduce.Counters) Eval {
 	e := Eval{Step: step}
-	for _, counters := range datasets {
-		e.Counters.Add(counters)
+	if len(watched) > 0 {
+		e.Watched = watched
 	}
 
-	if len(datasets) > 1 {
+	used := 0
+	for _, counters := range datasets {
+		e.Counters.Add(counters)
+		if counters != (allreduce.Counters{}) {
+			used++
+		}
+	}
+
+	if used > 1 {
 		e.Datasets = datasets
 	}
 	return e
+}
+
+// Loss returns the validation loss, or nil if only watched files were evaluated.
+func (e Eval) Loss() *float64 {
+	if e.Counters == (allreduce.Counters{}) {
+		return nil
+	}
+	return new(e.Counters.MeanLoss())
 }
 
 // Chunk describes a chunk of a state.

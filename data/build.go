@@ -22,12 +22,18 @@ type Model struct {
 	Tokenizer     *tokenizer.Tokenizer
 	VocabSize     int // rows of the embedding
 	ContextLength int // maximum number of tokens; 0: unknown
+	VirtualTokens int // how many of them the method takes
+
+	// Watched holds the files on which the nodes measure forgetting, in the order of Spec.Watched.
+	Watched []WatchedFile
 }
 
 // Tokenized is the data of a job, ready to be written as a shard.
 type Tokenized struct {
-	Report   Report
-	Index    shard.Index
+	Report  Report
+	Index   shard.Index
+	Watched []WatchedSample // for each of Model.Watched
+
 	settings rowSettings
 	seed     uint64 // the job's seed, so that a masked_lm preview shows the masks of training
 	tok      *tokenizer.Tokenizer
@@ -35,6 +41,8 @@ type Tokenized struct {
 	sets     []*rowSet    // the rows of the corpus, and then those of each replayed dataset
 	outlines []rowOutline // of the rows of all sets
 	pools    []shard.Pool // subsets of rows, each with its number of draws per epoch; nil if an epoch uses every row once
+
+	watchedRows []shard.Example // they follow the rows of all sets in the shard
 }
 
 // Tokenize tokenizes the data for a spec whose defaults have all been filled in. Rows keep the order of the data, except
@@ -57,11 +65,22 @@ func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, m Model) (*Tokeniz
 			return nil, err
 		}
 	}
+	if err := t.addWatched(ctx, spec, m); err != nil {
+		return nil, fmt.Errorf("watch: %w", err)
+	}
 
 	outlines := make([]shard.Outline, len(t.outlines))
 	for i, o := range t.outlines {
 		outlines[i] = o.Outline
 	}
+	for _, row := range t.watchedRows {
+		o, err := row.Outline(t.info)
+		if err != nil {
+			return nil, fmt.Errorf("watch: %w", err)
+		}
+		outlines = append(outlines, o)
+	}
+
 	if t.Index, err = shard.NewIndex(t.info, outlines, t.pools...); err != nil {
 		return nil, fmt.Errorf("tokenized data: %w", err)
 	}
@@ -149,7 +168,7 @@ func (t *Tokenized) Write(ctx context.Context, path string) (shard.Hash, error) 
 	// The nodes start next, and need the memory that tokenizing used.
 	defer debug.FreeOSMemory()
 
-	key := t.key("shard")
+	key := t.key("shard", t.watchedRows)
 	if t.cache().LinkTo(key, path) {
 		if summary, err := shard.Verify(path); err == nil {
 			return summary.Hash, nil
@@ -161,7 +180,16 @@ func (t *Tokenized) Write(ctx context.Context, path string) (shard.Hash, error) 
 	}
 
 	hash, err := t.Index.Write(path, func(add func(shard.Example) error) error {
-		return t.EachRow(ctx, "writing the tokenized dataset", func(_ int, row Row) error { return add(row.Example) })
+		if err := t.EachRow(ctx, "writing the tokenized dataset", func(_ int, row Row) error { return add(row.Example) }); err != nil {
+			return err
+		}
+
+		for _, row := range t.watchedRows {
+			if err := add(row); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 	if err != nil {
 		return hash, fmt.Errorf("tokenized data: %w", err)

@@ -35,6 +35,8 @@ type Options struct {
 	// MaxNewTokens limits the length of an answer. The default is the length of the longest training answer, or
 	// else of the longest reference.
 	MaxNewTokens int
+	// MaxTokens, unless it is 0, limits a language model's loss to a random sample of the records with about this many tokens.
+	MaxTokens int
 	// Shots are few-shot examples. As many as fit are put before each prompt when the loss is computed.
 	Shots []schema.Example
 	// FeatureCache is an optional directory for caching the embeddings of a classifier with `method: feature`.
@@ -151,10 +153,10 @@ func newOutcomes(d *Data) []Outcome {
 	}
 
 	for _, r := range d.Skipped {
-		all = append(all, Outcome{Example: schema.Example{From: r.From, Record: r}, LeftOut: "bad record"})
+		all = append(all, Outcome{Example: schema.Example{From: r.From, Record: r}, LeftOut: data.BadRecord})
 	}
 	for _, r := range d.Incomplete {
-		all = append(all, Outcome{Example: schema.Example{From: r.From, Record: r}, LeftOut: "a value is missing"})
+		all = append(all, Outcome{Example: schema.Example{From: r.From, Record: r}, LeftOut: data.IncompleteRecord})
 	}
 	return all
 }

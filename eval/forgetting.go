@@ -74,17 +74,19 @@ func (w *Watch) takeRows(ctx context.Context, m *predict.Model, maxTokens int) e
 	if err != nil {
 		return job.BadInput(err)
 	}
-	if err := checkWatchable(m.Task, w.data); err != nil {
-		return job.BadInput(err)
+
+	first := w.data.Examples[0]
+	if m.Task.ComparesAnswers() {
+		return job.BadInput(data.NotWatchable(first))
 	}
 
-	tokens, err := predict.Tokenize(ctx, m, w.data.Examples)
+	tokens, err := data.TokenizeWatched(ctx, w.data.Examples, m.Evaluated(), maxTokens)
 	if err != nil {
 		return job.BadInput(err)
 	}
 
 	w.records = &Result{Task: m.Task, Outcomes: newOutcomes(w.data)}
-	w.chooseRows(lossMeter{model: m}, tokens, maxTokens)
+	w.setRows(lossMeter{model: m}, tokens)
 	if len(w.rows) == 0 {
 		return nothingMeasured(w.records)
 	}
@@ -97,34 +99,24 @@ func (w *Watch) takeRows(ctx context.Context, m *predict.Model, maxTokens int) e
 	return nil
 }
 
-// chooseRows fills w.rows until they contain maxTokens tokens, and sets LeftOut for the remaining records.
-func (w *Watch) chooseRows(l lossMeter, tokens []data.Tokens, maxTokens int) {
+// setRows fills w.rows, and sets LeftOut for the records without a row.
+func (w *Watch) setRows(l lossMeter, tokens []data.Tokens) {
 	targetLen := l.targetLength(tokens)
-	budget := maxTokens
 
-	for k := range tokens {
-		i := shard.EvalOrder(k, len(tokens))
+	for i, record := range tokens {
 		o := &w.records.Outcomes[i]
-		o.LeftOut = cmp.Or(o.LeftOut, tokens[i].LeftOut)
-		if o.LeftOut == "" && budget <= 0 {
-			o.LeftOut = fmt.Sprint("beyond watch_tokens ", maxTokens)
+		o.LeftOut = cmp.Or(o.LeftOut, record.LeftOut)
+		if o.LeftOut != "" {
+			continue
 		}
 
-		taken := 0
-		for _, x := range tokens[i].Rows {
-			if o.LeftOut != "" || budget <= 0 {
-				break
-			}
-
+		o.Prediction.TextTruncated = record.Cut
+		for _, x := range record.Rows {
 			row := newWatchedRow(l, i, x, targetLen)
 			w.rows = append(w.rows, row)
 			o.Tokens += len(row.labels)
 			o.Bytes += len(l.model.Network.Tokenizer().DecodeText(row.labels))
-
-			budget -= len(x.Tokens)
-			taken++
 		}
-		o.Prediction.TextTruncated = tokens[i].Cut || taken < len(tokens[i].Rows)
 	}
 }
 

@@ -46,9 +46,12 @@ func trivialOf(r *Result) (_ trivial, ok bool) {
 		name:     untunedName,
 		result:   r.Untuned,
 		evidence: []string{metrics.Loss},
-		ceiling:  2 * r.Untuned.losses().Value(),
+		ceiling:  untunedCeiling * r.Untuned.losses().Value(),
 	}, true
 }
+
+// untunedCeiling is the multiple of the untuned model's loss above which a language model has diverged.
+const untunedCeiling = 2
 
 // withPredictions copies the measured outcomes, replaces their predictions, and recomputes their losses.
 func withPredictions(r *Result, predictionFor func(*Outcome) predict.Prediction) *Result {

@@ -24,14 +24,17 @@ type lossMeter struct{ model *predict.Model }
 
 // evaluate computes a language model's loss on each example. Each row runs alone, so an example's loss does not
 // depend on the others.
-func (l lossMeter) evaluate(ctx context.Context, r *Result, shots []schema.Example) error {
+func (l lossMeter) evaluate(ctx context.Context, r *Result, options Options) error {
 	tokens, err := predict.Tokenize(ctx, l.model, r.examples())
 	if err != nil {
 		return job.BadInput(err)
 	}
+	if options.MaxTokens > 0 {
+		r.Sampled = data.KeepSample(tokens, options.MaxTokens, fmt.Sprintf("beyond a sample of %d tokens", options.MaxTokens))
+	}
 
-	if len(shots) > 0 {
-		if r.Shots, err = l.addShots(ctx, tokens, shots); err != nil {
+	if len(options.Shots) > 0 {
+		if r.Shots, err = l.addShots(ctx, tokens, options.Shots); err != nil {
 			return job.BadInput(err)
 		}
 	}

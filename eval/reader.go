@@ -251,23 +251,8 @@ func (r reader) readWithFallback(ctx context.Context, settings data.ReadSettings
 
 // kind returns the kind of model that the records are read for, which follows from the task and the input format.
 func (r reader) kind() tasks.Base {
-	if r.Task == tasks.Reward && r.Input.IsChat() {
-		return tasks.ChatModel
-	}
-
-	switch r.Task.Output() {
-	case tasks.TargetTokens:
-		return tasks.EncoderDecoder
-	case tasks.NextTokens:
-		isPublishedChatModel := r.Input.Dataset == nil && r.hasChatTemplate
-		if r.Input.IsChat() || isPublishedChatModel {
-			return tasks.ChatModel
-		}
-		return tasks.Decoder
-	case tasks.MaskedTokens, tasks.OneClass, tasks.ClassSet, tasks.TokenClasses, tasks.Number, tasks.Vector:
-		// The records for all of these outputs are read as for an encoder.
-	}
-	return tasks.Encoder
+	isPublishedChatModel := r.Input.Dataset == nil && r.hasChatTemplate && r.Task != tasks.Reward
+	return data.KindOfFormat(r.Task, r.Input.IsChat() || isPublishedChatModel)
 }
 
 // taskOf returns the task of the data. It also returns an error if the model cannot do that task.

@@ -76,6 +76,8 @@ type Result struct {
 	// CrossFitted means that Threshold was tuned on these same records, which would make the scores optimistic.
 	// Some records were therefore classified with another threshold, which was tuned without them.
 	CrossFitted bool
+	// Sampled means that Options.MaxTokens has left out some records, or parts of them.
+	Sampled bool
 	// Unlabeled means that the records have no answers. The outcomes then have only predictions, and Scores has
 	// only counts.
 	Unlabeled bool

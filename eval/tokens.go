@@ -21,7 +21,7 @@ import (
 type tokenScorer struct{}
 
 func (tokenScorer) measure(ctx context.Context, m subject, r *Result, options Options) error {
-	return lossMeter{model: m.Model}.evaluate(ctx, r, options.Shots)
+	return lossMeter{model: m.Model}.evaluate(ctx, r, options)
 }
 
 func (t tokenScorer) score(r *Result, s *metrics.Scores) {

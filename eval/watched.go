@@ -2,40 +2,26 @@ package eval
 
 import (
 	"context"
-	_ "embed"
 	"fmt"
 	"slices"
-	"strings"
 
-	"carillon/data/chat"
+	"carillon/data"
 	"carillon/data/schema"
 	"carillon/job"
-	"carillon/job/tasks"
 	"carillon/predict"
 	"carillon/run"
 )
 
-// general is the sample on which forgetting is measured by default: ordinary paragraphs, each below a question that
-// it answers. Never train on it.
-//
-//go:embed general.txt
-var general string
-
 // ReadWatched reads a file that the recipe key `watch` lists. It needs no loaded model. spec must be resolved.
 // It fails if the records are for another task.
 func ReadWatched(ctx context.Context, env run.Env, spec job.Spec, file string) (*Data, error) {
-	if file == job.WatchGeneral {
-		return generalSample(spec.TaskType, spec.Input), nil
+	if spec.TaskType.PredictsTokens() {
+		return readWatchedTexts(ctx, env, spec, file)
 	}
 
 	r := reader{
 		Reader: predict.Reader{Env: env, Task: spec.TaskType, Labels: spec.Labels, Input: spec.Input},
 		name:   "the model",
-	}
-	if r.Task.ComparesAnswers() {
-		r.Task = tasks.CausalLM
-		r.hasChatTemplate = r.Input.IsChat()
-		r.Input.Dataset = nil
 	}
 
 	d, err := r.readFile(ctx, job.Dataset{Path: file}, "on_bad_row="+spec.OnBadRow)
@@ -46,51 +32,25 @@ func ReadWatched(ctx context.Context, env run.Env, spec job.Spec, file string) (
 		return nil, job.BadInput(fmt.Errorf("%s has no complete record", file))
 	}
 
-	// Remove the length limits, which were chosen to fit the training data, and might truncate these texts.
-	if r.Task.PredictsTokens() {
-		d.settings.Input.MaxLength = 0
-		d.settings.Input.MaxTargetLength = 0
-	}
+	_, err = r.taskOf(d)
+	return d, job.BadInput(err)
+}
 
-	task, err := r.taskOf(d)
+func readWatchedTexts(ctx context.Context, env run.Env, spec job.Spec, file string) (*Data, error) {
+	watched, err := data.ReadWatched(ctx, spec, file, env)
 	if err != nil {
-		return d, job.BadInput(err)
+		return nil, job.BadInput(err)
 	}
-	return d, job.BadInput(checkWatchable(task, d))
-}
-
-func checkWatchable(task tasks.Task, d *Data) error {
-	if task.ComparesAnswers() {
-		x := d.Examples[0]
-		return fmt.Errorf("%s is a record of type %s; forgetting is measured on texts, or on prompts with one answer", x.From, x.Type)
+	for _, note := range watched.Notes {
+		env.Note(note)
 	}
-	return nil
-}
 
-// generalSample returns the built-in texts in the form that a job trains on: prompts with completions, conversations,
-// or plain texts. It adds neither the job's system message nor the job's prompt prefix.
-func generalSample(task tasks.Task, input job.InputFormat) *Data {
-	d := &Data{}
-	for i, part := range strings.Split(strings.TrimSpace(general), "\n\n") {
-		question, answer, _ := strings.Cut(part, "\n")
-
-		var x schema.Example
-		switch {
-		case task == tasks.Seq2SeqLM:
-			x = schema.Example{Type: schema.TypeSeq2Seq, Prompt: question, Completion: answer}
-		case input.IsChat():
-			x = schema.Example{
-				Type:     schema.TypeMessages,
-				Messages: []chat.Message{{Role: "user", Content: question}, {Role: "assistant", Content: answer}},
-			}
-		default:
-			x = schema.Example{Type: schema.TypeText, Text: answer}
-		}
-
-		x.From = fmt.Sprint("the general sample, paragraph ", i+1)
-		d.Examples = append(d.Examples, x)
+	d := &Data{Examples: watched.Examples}
+	d.settings.Input = spec.Input
+	if watched.Source == nil {
+		return d, nil
 	}
-	return d
+	return d, d.addLeftOut(*watched.Source)
 }
 
 // hasPrompts reports whether a language model can answer some of the records.

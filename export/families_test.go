@@ -234,7 +234,7 @@ func (r result) export(t *testing.T, spec job.Spec) []result {
 	r.Logits = logitsWith(t, s, flat)
 
 	manifest.Spec, _ = json.Marshal(spec)
-	_, err = fromWeights(manifest, flat, r.Dir, r.Base)
+	_, err = Job{}.fromWeights(t.Context(), manifest, flat, r.Dir, r.Base)
 	require(t, err)
 	if spec.LoRA == nil && spec.IA3 == nil {
 		return []result{r}

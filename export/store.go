@@ -7,11 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"sync"
 
 	"carillon/checkpoint"
+	"carillon/internal/hostmemory"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/methods"
@@ -40,6 +42,10 @@ type Job struct {
 	// State names the checkpoint to export. If it is empty, the newest checkpoint is exported. The best one is
 	// exported instead if the recipe sets load_best_model_at_end, or if the loss has become much worse since.
 	State string
+
+	// Locate, if set, replaces the base model's directory by one with its weights (run.Env.Locate). It is called only if the export
+	// contains some of them.
+	Locate func(ctx context.Context, dirs ...*string) error
 
 	// Progress, if set, receives the name of the current stage and how far it has got. Calls never overlap.
 	Progress func(what string, done, total int)
@@ -84,7 +90,9 @@ func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir
 	}
 
 	var selected checkpoint.Manifest
-	var weights []float32
+	var weights vector
+	defer func() { weights.free() }()
+
 	readSelected := func(newest checkpoint.Manifest) (err error) {
 		if err := want.check(newest); err != nil {
 			return err
@@ -92,7 +100,9 @@ func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir
 		if selected, err = selectCheckpoint(ctx, store, newest, want.State); err != nil {
 			return err
 		}
-		weights, err = readTrained(ctx, want.withProgress(store, selected), selected)
+
+		weights.free()
+		weights, err = readTrained(ctx, want.withProgress(store, selected), selected, filepath.Dir(out))
 		return err
 	}
 
@@ -102,13 +112,14 @@ func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir
 	}
 
 	want.Progress("export: writing "+out, 0, 0)
-	sum, err := fromWeights(selected, weights, out, baseDir)
+	sum, err := want.fromWeights(ctx, selected, weights.values, out, baseDir)
 	if err != nil {
 		return Result{}, fmt.Errorf("export job %s step %d to %s: %w", want.ID, selected.Step, out, err)
 	}
 
 	// Callers load the result next. Free the weights now, or the heap could grow to twice their size before the next
 	// garbage collection.
+	weights.free()
 	debug.FreeOSMemory()
 	return Result{SHA256: sum, Step: selected.Step, Newest: newest}, nil
 }
@@ -134,10 +145,10 @@ func selectCheckpoint(ctx context.Context, store objstore.Store, newest checkpoi
 	return m, m.CheckIdentity(newest.Identity)
 }
 
-// readTrained returns the trainable parameters in a checkpoint.
-func readTrained(ctx context.Context, store objstore.Store, m checkpoint.Manifest) ([]float32, error) {
+// readTrained returns the trainable parameters in a checkpoint. If they are large, they are kept in a temporary file in dir.
+func readTrained(ctx context.Context, store objstore.Store, m checkpoint.Manifest, dir string) (vector, error) {
 	if len(m.Params) == 0 {
-		return nil, fmt.Errorf("manifest: it lists no tensors")
+		return vector{}, fmt.Errorf("manifest: it lists no tensors")
 	}
 
 	total := 0
@@ -145,14 +156,18 @@ func readTrained(ctx context.Context, store objstore.Store, m checkpoint.Manifes
 		total += safetensors.Info{Shape: p.Shape}.Size()
 	}
 
-	weights := make([]float32, total)
-	_, err := checkpoint.ReadVectors(ctx, store, m, weights, nil, nil)
+	weights, err := newVector(total, hostmemory.Total()/2, dir)
+	if err != nil {
+		return weights, err
+	}
+
+	_, err = checkpoint.ReadVectors(ctx, store, m, weights.values, nil, nil)
 	return weights, err
 }
 
 // fromWeights writes a checkpoint's trained weights to the directory out, as a full model or as an adapter. It
 // returns the SHA-256 of the exported weights.
-func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) (sum string, err error) {
+func (j Job) fromWeights(ctx context.Context, m checkpoint.Manifest, weights []float32, out, baseDir string) (sum string, err error) {
 	var spec job.Spec
 	if err := json.Unmarshal(m.Spec, &spec); err != nil {
 		return "", fmt.Errorf("manifest: spec: %w", err)
@@ -174,10 +189,27 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 		settings.SaveDtype = "" // The weights keep the base model's types.
 	}
 
-	switch {
-	case settings.Method == "full" && settings.UnfrozenParameters == nil:
-		return exportFullyTrained(out, baseDir, settings, tensors)
-	case job.ExportsFullModel(settings.Method, settings.TaskType):
+	if settings.Method == "full" && settings.UnfrozenParameters == nil {
+		buffers, err := model.NewBuffers(baseDir)
+		if err != nil {
+			return "", err
+		}
+
+		// Tensors that are not in the checkpoint (buffers, a vision tower, an unused pooler) are copied from the base model, and experts
+		// are stored as they are there.
+		needsMerge := len(buffers) > 0 || hasKeptTensors(baseDir) || writerFor(settings.TaskType).bare || model.Traits(baseDir).Experts > 0
+		if !needsMerge || settings.ReinitWeights {
+			return FullModel(out, baseDir, settings, append(tensors, buffers...))
+		}
+		settings.SaveDtype = cmp.Or(settings.SaveDtype, "float32")
+	}
+
+	if job.ExportsFullModel(settings.Method, settings.TaskType) {
+		if j.Locate != nil {
+			if err := j.Locate(ctx, &baseDir); err != nil {
+				return "", err
+			}
+		}
 		return mergeWeights(out, baseDir, settings, tensors, shardSize, nil)
 	}
 
@@ -188,22 +220,6 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 	info.BaseSHA256 = m.BaseHash
 
 	return Adapter(out, info, tensors)
-}
-
-// exportFullyTrained exports a model whose parameters were all trained. Tensors that are not in the checkpoint
-// (buffers, a vision tower, an unused pooler) are copied from the base model, and experts are stored as they are there.
-func exportFullyTrained(out, baseDir string, settings Settings, tensors []safetensors.Tensor) (sum string, err error) {
-	buffers, err := model.NewBuffers(baseDir)
-	if err != nil {
-		return "", err
-	}
-
-	needsMerge := len(buffers) > 0 || hasKeptTensors(baseDir) || writerFor(settings.TaskType).bare || model.Traits(baseDir).Experts > 0
-	if needsMerge && !settings.ReinitWeights {
-		settings.SaveDtype = cmp.Or(settings.SaveDtype, "float32")
-		return mergeWeights(out, baseDir, settings, tensors, shardSize, nil)
-	}
-	return FullModel(out, baseDir, settings, append(tensors, buffers...))
 }
 
 // hasKeptTensors reports whether the model in dir has tensors that Carillon does not use but must copy into an

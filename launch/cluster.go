@@ -25,8 +25,8 @@ import (
 	"carillon/train/roster"
 )
 
-// Cluster submits a job to a running cluster. This machine uploads the data and the base model to the cluster's store,
-// so it needs access to that store, too.
+// Cluster submits a job to a running cluster. This machine uploads the data to the cluster's store, and the base model
+// unless the cluster can fetch that from the Hugging Face Hub. So it needs access to that store, too.
 type Cluster struct {
 	Client *client.Client // required
 	// NoWait makes Train return when the job is submitted.
@@ -112,7 +112,7 @@ func (c Cluster) submit(ctx context.Context, t *training) error {
 		return err
 	}
 
-	info, err := t.upload(ctx)
+	info, err := t.upload(ctx, c.Client)
 	if err != nil {
 		return err
 	}

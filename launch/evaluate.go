@@ -4,6 +4,7 @@ import (
 	"context"
 	"runtime/debug"
 
+	"carillon/internal/safetensors"
 	"carillon/launch/finish"
 )
 
@@ -22,6 +23,7 @@ func (t *training) trained() finish.Job {
 		TotalSteps:    t.spec.TotalSteps(t.data.train),
 		TrainedHere:   isLocal,
 		HasValidation: t.data.validation > 0,
+		MissingBytes:  safetensors.MissingBytes(t.spec.BaseModel),
 		Files:         t.evalFiles,
 		Examples:      t.examples,
 
@@ -58,12 +60,9 @@ func (t *training) examples(ctx context.Context) (*finish.Examples, error) {
 	if err := t.readSource(ctx); err != nil {
 		return nil, err
 	}
-	corpus, err := t.plan.Corpus(ctx, t.env)
-	if err != nil {
-		return nil, err
-	}
 
-	t.kept, err = finish.KeepExamples(ctx, corpus, t.spec, t.evalFiles)
+	var err error
+	t.kept, err = finish.KeepExamples(ctx, t.env, t.plan, t.spec, t.evalFiles)
 	return t.kept, err
 }
 

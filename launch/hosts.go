@@ -18,6 +18,7 @@ import (
 	"carillon/cluster/ledger"
 	"carillon/cluster/ssh"
 	"carillon/cluster/wire"
+	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/objstore/open"
 	"carillon/objstore/s3"
@@ -203,7 +204,7 @@ func (h Hosts) run(ctx context.Context, mon *monitor, cluster *ssh.Cluster) erro
 		return err
 	}
 
-	info, err := t.upload(ctx)
+	info, err := t.upload(ctx, cluster)
 	if err != nil {
 		return err
 	}
@@ -338,7 +339,7 @@ func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err err
 		}
 	}
 
-	for _, key := range append(slices.Clip(s3.Env), backend.FlagsEnv, xlaplugin.IndexEnv) {
+	for _, key := range append(slices.Clip(s3.Env), backend.FlagsEnv, xlaplugin.IndexEnv, hub.EndpointEnv) {
 		if value, ok := os.LookupEnv(key); ok {
 			cfg.Env = append(cfg.Env, key+"="+value)
 		}

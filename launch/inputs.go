@@ -12,11 +12,9 @@ import (
 	"carillon/checkpoint"
 	"carillon/checkpoint/inputs"
 	"carillon/checkpoint/shards"
-	"carillon/checkpoint/upload"
 	"carillon/cluster/node"
 	"carillon/cluster/wire"
 	"carillon/internal/durable"
-	"carillon/model"
 	"carillon/run"
 	"carillon/shard"
 )
@@ -75,13 +73,13 @@ func (t *training) describeData(ctx context.Context) error {
 }
 
 // upload puts all that a cluster's nodes need into the store, and returns the job description to submit.
-func (t *training) upload(ctx context.Context) (wire.JobInfo, error) {
+func (t *training) upload(ctx context.Context, cluster importer) (wire.JobInfo, error) {
 	info, err := t.putInputs(ctx)
 	if err != nil {
 		return info, err
 	}
 
-	info.Model, err = t.putModel(ctx)
+	info.Model, err = t.putModel(ctx, cluster)
 	return info, err
 }
 
@@ -144,28 +142,6 @@ func (t *training) putInitAdapter(ctx context.Context) error {
 		return nil
 	}
 	return inputs.Put(ctx, t.store, checkpoint.InitKey(a.SHA256), strings.NewReader(a.File), int64(len(a.File)))
-}
-
-// putModel uploads the base model, and returns the hash under which it is stored.
-func (t *training) putModel(ctx context.Context) (hash string, err error) {
-	names, err := model.Files(t.spec.BaseModel, model.SettingsOf(t.spec).Options())
-	if err != nil {
-		return "", err
-	}
-	m, err := upload.Read(t.spec.BaseModel, names)
-	if err != nil {
-		return "", err
-	}
-
-	if err := t.holder.Hold(ctx, m.Keys()...); err != nil {
-		return "", err
-	}
-
-	hash = m.Hash()
-	err = m.Put(ctx, t.store, func(done, total int64) {
-		t.env.Progress("uploading the base model, MB", int(done/1e6), int(total/1e6))
-	})
-	return hash, err
 }
 
 // readSource reads the original data files, if this process has not done so yet. A resumed job trains on its

@@ -87,6 +87,13 @@ var ErrStopped = errors.New("the job is not finished")
 // Train trains a plan. When ctx ends, the job is saved and stopped; a cause other than context.Canceled is shown as
 // the reason. The run is nil if the job was refused before it began.
 func Train(ctx context.Context, env run.Env, p *plan.Plan, o Options) (*run.Run, error) {
+	if _, isLocal := o.runner().(Local); isLocal && p != nil {
+		var err error
+		if p, err = p.WithWeights(ctx, env); err != nil {
+			return nil, err
+		}
+	}
+
 	t, err := newTraining(ctx, env, p, o)
 	if err != nil {
 		return nil, err

@@ -58,7 +58,7 @@ func (mon *monitor) export(ctx context.Context) error {
 func (mon *monitor) recordValidation(e export.Result) {
 	r := mon.run
 	if eval := e.Newest.Eval; eval != nil {
-		r.ValidationLoss = new(eval.Counters.MeanLoss())
+		r.ValidationLoss = eval.Loss()
 	}
 
 	exportedBest := mon.spec.LoadBestModelAtEnd || e.Step != e.Newest.Step

@@ -68,6 +68,8 @@ type Comparison struct {
 
 	// LacksPrefix means that the baseline is a base model that got none of its task prefixes, so a lead over it proves nothing.
 	LacksPrefix bool `json:"lacks_prefix,omitempty"`
+	// Untested means that only the two scores are known. Groups is then 0, and Margin is the smallest difference that matters.
+	Untested bool `json:"untested,omitempty"`
 }
 
 // MinGroups is the smallest number of independent clusters of examples that can give a significant difference. Even a
@@ -76,8 +78,10 @@ const MinGroups = 6
 
 // Decided returns a copy of c whose Standing is computed from the scores, the margin and the number of clusters.
 func (c Comparison) Decided() Comparison {
+	hasTooFew := c.Groups < MinGroups && !c.Untested
+
 	switch gain := c.Gain(); {
-	case c.Groups < MinGroups || math.Abs(gain) <= c.Margin || (gain > 0 && c.LacksPrefix):
+	case hasTooFew || math.Abs(gain) <= c.Margin || (gain > 0 && c.LacksPrefix):
 		c.Standing = Unclear
 	case gain > 0:
 		c.Standing = Better
@@ -117,6 +121,8 @@ func (c Comparison) Claim() string { return "the model " + claims[c.Standing] + 
 // Reason says what a difference of the scores must exceed, or why it proves nothing.
 func (c Comparison) Reason() string {
 	switch {
+	case c.Untested:
+		return "the nodes measured both losses during training, without a significance test"
 	case c.LacksPrefix:
 		return "the base model got none of its task prefixes: set source_prefix"
 	case c.Groups < MinGroups:

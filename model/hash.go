@@ -41,8 +41,9 @@ func Files(dir string, opts Options) ([]string, error) {
 	slices.Sort(names)
 
 	missing := func(name string) bool {
-		_, err := os.Stat(filepath.Join(dir, name))
-		return errors.Is(err, fs.ErrNotExist)
+		path := filepath.Join(dir, name)
+		_, err := os.Stat(path)
+		return errors.Is(err, fs.ErrNotExist) && !safetensors.HasExcerpt(path)
 	}
 	return slices.DeleteFunc(names, missing), nil
 }
@@ -58,7 +59,7 @@ func HashDir(dir string, opts Options) (sum [sha256.Size]byte, err error) {
 
 	var lines strings.Builder
 	for _, name := range names {
-		h, err := filesystem.HashFile(filepath.Join(dir, name), sha256.New())
+		h, err := hashOf(filepath.Join(dir, name))
 		if err != nil {
 			return sum, err
 		}
@@ -69,4 +70,15 @@ func HashDir(dir string, opts Options) (sum [sha256.Size]byte, err error) {
 		fmt.Fprintf(&lines, "random weights, seed %d\n", opts.Seed)
 	}
 	return sha256.Sum256([]byte(lines.String())), nil
+}
+
+// hashOf returns the SHA-256 of a file in hex. An excerpt knows that of the file that it stands for.
+func hashOf(path string) (string, error) {
+	sum, err := filesystem.HashFile(path, sha256.New())
+	if !errors.Is(err, fs.ErrNotExist) {
+		return sum, err
+	}
+
+	excerpt, err := safetensors.ReadExcerpt(path)
+	return excerpt.SHA256, err
 }

@@ -16,9 +16,11 @@ const (
 	// the end of the vocabulary, where reserved tokens usually are.
 	duplicateWindow = 256
 
-	// meanSample is the number of rows from which the mean row is estimated. The error is then 0.03 of the rows' own distance
-	// from their mean, and a row within meanDistance of that distance counts as the mean.
+	// meanSample is the number of rows from which the mean row is estimated. The error is then about 0.03 of the rows' own distance
+	// from their mean, and a row within meanDistance of that distance counts as the mean. The rows come in runs of meanRun, because each
+	// run may need a request to the Hub.
 	meanSample   = 1024
+	meanRun      = 8
 	meanDistance = 0.1
 )
 
@@ -29,16 +31,17 @@ const (
 // https://arxiv.org/abs/2405.05417). No hidden state can then prefer one of them to the others. resize_token_embeddings in
 // transformers gives a new token the mean row, whose logit is the mean logit, and so never the largest.
 //
-// The result is false if the weights cannot be read. Reporting that error is left to Inspect.
-func CannotLearnToken(settings Settings, token int32) bool {
+// The result is false if the weights cannot be opened. Reporting that is left to Inspect. If they have not been downloaded, the error
+// is a *safetensors.MissingError that names the rows to fetch.
+func CannotLearnToken(settings Settings, token int32) (bool, error) {
 	traits := Traits(settings.BaseModel)
 	if settings.ReinitWeights || settings.trainsHead(traits.LMHead) {
-		return false
+		return false, nil
 	}
 
 	files, err := safetensors.OpenDir(settings.BaseModel)
 	if err != nil {
-		return false
+		return false, nil //nolint:nilerr // Inspect reports it.
 	}
 	defer files.Close()
 
@@ -48,11 +51,12 @@ func CannotLearnToken(settings Settings, token int32) bool {
 	}
 
 	for _, tensor := range files.Tensors() {
-		if traits.ParamName(tensor.Name) == head+".weight" && len(tensor.Shape) == 2 {
-			return hasNearDuplicate(files, tensor, int(token)) || isMeanRow(files, tensor, int(token))
+		isHead := traits.ParamName(tensor.Name) == head+".weight" && len(tensor.Shape) == 2 && tensor.DType.Float()
+		if isHead && int(token) < tensor.Shape[0] {
+			return isUntrainedRow(files, tensor, int(token))
 		}
 	}
-	return false
+	return false, nil
 }
 
 // trainsHead reports whether the method is certain to change the language model's head. name is the head's module.
@@ -70,54 +74,48 @@ func (s Settings) trainsHead(name string) bool {
 	})
 }
 
-// hasNearDuplicate reports whether a row of a matrix [vocabulary, width] is nearly equal to another one.
-func hasNearDuplicate(files *safetensors.Dir, matrix safetensors.Info, row int) bool {
-	rows := matrix.Shape[0]
-	target := make([]float32, matrix.Shape[1])
-	if row >= rows || files.Row(matrix.Name, row, target) != nil {
-		return false
+// isUntrainedRow reports whether a row of a matrix [vocabulary, width] is nearly equal to another one, or to the mean of all.
+func isUntrainedRow(files *safetensors.Dir, matrix safetensors.Info, row int) (bool, error) {
+	total := matrix.Shape[0]
+
+	var neighbors []int
+	for i := range total {
+		if inWindow := max(i-row, row-i) <= duplicateWindow || i >= total-duplicateWindow; inWindow && i != row {
+			neighbors = append(neighbors, i)
+		}
 	}
 
+	var sample []int
+	n := min(total, meanSample)
+	for i := range n {
+		first := i - i%meanRun
+		sample = append(sample, first*total/n+i%meanRun)
+	}
+
+	rows, err := files.Rows(matrix.Name, slices.Concat([]int{row}, neighbors, sample))
+	if err != nil {
+		return false, err
+	}
+
+	target := rows[0]
+	return hasNearDuplicate(target, rows[1:][:len(neighbors)]) || isMean(target, rows[1+len(neighbors):]), nil
+}
+
+func hasNearDuplicate(target []float32, others [][]float32) bool {
 	origin := make([]float32, len(target))
 	limit := duplicateDistance * duplicateDistance * squaredDistance(target, origin)
 
-	candidate := make([]float32, len(target))
-	for i := range rows {
-		inWindow := max(i-row, row-i) <= duplicateWindow || i >= rows-duplicateWindow
-		if i == row || !inWindow {
-			continue
-		}
-
-		if err := files.Row(matrix.Name, i, candidate); err != nil {
-			continue
-		}
-		if squaredDistance(target, candidate) <= limit {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(others, func(other []float32) bool { return squaredDistance(target, other) <= limit })
 }
 
-// isMeanRow reports whether a row of a matrix [vocabulary, width] is nearly the mean of all rows.
-func isMeanRow(files *safetensors.Dir, matrix safetensors.Info, row int) bool {
-	rows := matrix.Shape[0]
-	target := make([]float32, matrix.Shape[1])
-	if row >= rows || files.Row(matrix.Name, row, target) != nil {
-		return false
-	}
-
-	n := min(rows, meanSample)
+func isMean(target []float32, sample [][]float32) bool {
+	n := len(sample)
 	mean := make([]float32, len(target))
-	sampled := make([]float32, len(target))
 	spread := 0.0
 
-	for i := range n {
-		if err := files.Row(matrix.Name, i*rows/n, sampled); err != nil {
-			return false
-		}
-
-		spread += squaredDistance(target, sampled) / float64(n)
-		for k, x := range sampled {
+	for _, row := range sample {
+		spread += squaredDistance(target, row) / float64(n)
+		for k, x := range row {
 			mean[k] += x / float32(n)
 		}
 	}

@@ -12,10 +12,11 @@ import (
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model"
+	"carillon/run"
 )
 
 // checkAddedTokens returns an error if the job has a loss on an added token that its model could never generate.
-func (p *Plan) checkAddedTokens(ctx context.Context, tok *tokenizer.Tokenizer) error {
+func (p *Plan) checkAddedTokens(ctx context.Context, env run.Env, tok *tokenizer.Tokenizer) error {
 	if !p.Spec.TaskType.PredictsTokens() {
 		return nil
 	}
@@ -24,7 +25,11 @@ func (p *Plan) checkAddedTokens(ctx context.Context, tok *tokenizer.Tokenizer) e
 	var first string
 	targets := p.addedTargets(tok)
 	for _, id := range slices.Sorted(maps.Keys(targets)) {
-		if model.CannotLearnToken(model.SettingsOf(p.Spec), id) {
+		cannot, err := p.cannotLearnToken(ctx, env, id)
+		if err != nil {
+			return err
+		}
+		if cannot {
 			names = append(names, tok.Token(id))
 			first = cmp.Or(first, targets[id])
 		}

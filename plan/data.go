@@ -161,7 +161,7 @@ func hasNewClassifier(spec job.Spec) bool {
 
 // measure collects facts about the base model and the examples, such as their sizes. The default learning rate, batch
 // size and sequence lengths are derived from these facts.
-func (p *Plan) measure(ctx context.Context, _ run.Env) error {
+func (p *Plan) measure(ctx context.Context, env run.Env) error {
 	if err := model.CheckTask(p.Spec.BaseModel, p.Spec.TaskType); err != nil {
 		return err
 	}
@@ -179,7 +179,9 @@ func (p *Plan) measure(ctx context.Context, _ run.Env) error {
 	}
 
 	p.baseTemplate = tok.ChatTemplate()
-	p.facts.Base.UntrainedEnd = p.hasUntrainedEnd(tok)
+	if p.facts.Base.UntrainedEnd, err = p.hasUntrainedEnd(ctx, env, tok); err != nil {
+		return err
+	}
 
 	if p.facts.Data.Format.EOSBetweenTexts, err = needsSeparator(p.Spec, p.facts.Adapter, tok); err != nil {
 		return err
@@ -214,6 +216,7 @@ func (p *Plan) describeRows(ctx context.Context, _ run.Env) (err error) {
 
 	facts.Epoch = p.tokenized.Epoch()
 	facts.Validation = recipe.Rows{Count: report.Validation, Tokens: report.ValidationTokens}
+	facts.Watched = p.tokenized.WatchedTokens()
 	facts.LongestAnswer = report.LongestAnswer
 	facts.GroupRows = report.GroupRows
 	if rare, ok := report.RareClass(); ok {
@@ -237,13 +240,17 @@ func (p *Plan) describeRows(ctx context.Context, _ run.Env) (err error) {
 	return p.inspectBase(ctx)
 }
 
-func (p *Plan) tokenize(ctx context.Context, _ run.Env) error {
+func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 	tok, err := model.OpenTokenizerFor(p.Spec.BaseModel, p.Base.Config)
 	if err != nil {
 		return err
 	}
 
-	m := data.Model{Tokenizer: tok, VocabSize: p.Base.Vocab, ContextLength: p.Base.Context}
+	m := data.Model{Tokenizer: tok, VocabSize: p.Base.Vocab, ContextLength: p.Base.Context, VirtualTokens: p.Base.VirtualTokens}
+	if m.Watched, err = p.readWatched(ctx, env); err != nil {
+		return err
+	}
+
 	p.tokenized, err = p.corpus.Tokenize(ctx, p.Spec, m)
 	if err != nil {
 		return err
@@ -258,8 +265,27 @@ func (p *Plan) tokenize(ctx context.Context, _ run.Env) error {
 		return fmt.Errorf("%d training examples; method %s needs at least %d, for cross-validation",
 			p.Report().Train, p.Spec.Method, linear.Folds)
 	}
-	return p.checkAddedTokens(ctx, tok)
+	return p.checkAddedTokens(ctx, env, tok)
 }
+
+// readWatched reads the files on which the nodes measure forgetting.
+func (p *Plan) readWatched(ctx context.Context, env run.Env) (files []data.WatchedFile, _ error) {
+	if !p.Spec.NodesWatch() {
+		return nil, nil
+	}
+
+	for _, name := range p.Spec.Watched() {
+		file, err := data.ReadWatched(ctx, p.Spec, name, env)
+		if err != nil {
+			return nil, fmt.Errorf("watch: %w", err)
+		}
+		files = append(files, file)
+	}
+	return files, nil
+}
+
+// Watched describes the samples on which the nodes measure forgetting, in the order of Spec.Watched. It requires p.HasData().
+func (p *Plan) Watched() []data.WatchedSample { return p.tokenized.Watched }
 
 // checkDropped returns an error if the default length limits would drop many examples as too long.
 func (p *Plan) checkDropped(context.Context, run.Env) error {

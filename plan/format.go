@@ -64,19 +64,21 @@ func (p *Plan) noteFormat(ctx context.Context) error {
 //
 // The EOS token is assumed to be trained. Any other token is checked, even if the model lists it as a stop token,
 // because an exported model always lists its end-of-turn token there, whether or not it has learned that token.
-func (p *Plan) hasUntrainedEnd(tok *tokenizer.Tokenizer) bool {
+func (p *Plan) hasUntrainedEnd(ctx context.Context, env run.Env, tok *tokenizer.Tokenizer) (bool, error) {
 	if p.Spec.TaskType.Output() != tasks.NextTokens {
-		return false
+		return false, nil
 	}
 
 	template, err := chat.OpenFormat(p.Spec.Input, tok)
 	if err != nil {
-		return false // Tokenizing reports the error if the data has conversations.
+		return false, nil //nolint:nilerr // Tokenizing reports the error if the data has conversations.
 	}
 
 	end, ok := template.EndOfTurn()
-	eos, _ := tok.EOS()
-	return ok && end != eos && model.CannotLearnToken(model.SettingsOf(p.Spec), end)
+	if eos, _ := tok.EOS(); !ok || end == eos {
+		return false, nil
+	}
+	return p.cannotLearnToken(ctx, env, end)
 }
 
 // templateAsSaved converts the recipe's chat_template to the form that a checkpoint stores, so that a resumed job can

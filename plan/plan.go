@@ -57,15 +57,19 @@ type Plan struct {
 
 // Make plans a new job.
 func Make(ctx context.Context, env run.Env, r recipe.Recipe) (*Plan, error) {
-	return newPlan(r).build(ctx, env)
+	return withWeightsIfNeeded(env, func(env run.Env) (*Plan, error) { return newPlan(r).build(ctx, env) })
 }
 
 // MakePreview makes the plan of a new job, but only warns if the base model has no weights. A plan without weights shows
-// the data and the settings, and cannot be trained.
+// the data and the settings, and cannot be trained. MakePreview implies env.DeferWeights.
 func MakePreview(ctx context.Context, env run.Env, r recipe.Recipe) (*Plan, error) {
-	p := newPlan(r)
-	p.weightsOptional = true
-	return p.build(ctx, env)
+	env.DeferWeights = true
+
+	return withWeightsIfNeeded(env, func(env run.Env) (*Plan, error) {
+		p := newPlan(r)
+		p.weightsOptional = true
+		return p.build(ctx, env)
+	})
 }
 
 // build runs all stages of planning a new job, and returns the completed plan.
@@ -109,7 +113,10 @@ func (p *Plan) build(ctx context.Context, env run.Env) (*Plan, error) {
 
 // Continue makes the plan of a job that continues from a checkpoint. saved is the spec in that checkpoint.
 func Continue(ctx context.Context, env run.Env, r recipe.Recipe, saved job.Spec) (*Plan, error) {
-	p := newPlan(r)
+	return withWeightsIfNeeded(env, func(env run.Env) (*Plan, error) { return newPlan(r).continueFrom(ctx, env, saved) })
+}
+
+func (p *Plan) continueFrom(ctx context.Context, env run.Env, saved job.Spec) (*Plan, error) {
 	p.Resume = true
 	_ = p.inheritSplit(ctx, env) // A resumed job no longer needs the earlier run's result, and its keys are compared with saved.
 	if err := p.locate(ctx, env); err != nil {
@@ -237,8 +244,9 @@ func (p *Plan) locate(ctx context.Context, env run.Env) (err error) {
 		}
 	}
 
-	p.facts.Base.Dir = p.Spec.BaseModel
-	if err := env.Locate(ctx, &p.facts.Base.Dir); err != nil {
+	client := env.Hub()
+	client.DeferWeights = env.DeferWeights
+	if p.facts.Base.Dir, err = client.Locate(ctx, p.Spec.BaseModel); err != nil {
 		return err
 	}
 	if err := p.resolve(); err != nil {

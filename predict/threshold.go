@@ -34,18 +34,22 @@ func (m *Model) WithThreshold(threshold float64) (*Model, error) {
 	return &other, nil
 }
 
-// StoreThreshold writes a threshold into the configuration of a model that Carillon has trained.
+// StoreThreshold is like WriteThreshold, for an open model.
 func (m *Model) StoreThreshold(threshold float64) error {
-	write := export.WriteThreshold
-	if inspect.KindOf(m.Dir) == inspect.Classifier {
-		write = feature.WriteThreshold
-	}
-	if err := write(m.Dir, threshold); err != nil {
+	if err := WriteThreshold(m.Dir, threshold); err != nil {
 		return err
 	}
 
 	m.StoredThreshold = threshold
 	return nil
+}
+
+// WriteThreshold writes a threshold into the configuration of the model in dir, which Carillon has trained.
+func WriteThreshold(dir string, threshold float64) error {
+	if inspect.KindOf(dir) == inspect.Classifier {
+		return feature.WriteThreshold(dir, threshold)
+	}
+	return export.WriteThreshold(dir, threshold)
 }
 
 // decider applies a decision threshold. The predictors of binary and multi-label classifiers implement it.

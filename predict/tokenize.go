@@ -13,12 +13,17 @@ import (
 
 // Tokenize tokenizes examples with their answers, as the model's training would.
 func Tokenize(ctx context.Context, m *Model, examples []schema.Example) ([]data.Tokens, error) {
-	return data.TokenizeEach(ctx, examples, data.Evaluated{
+	return data.TokenizeEach(ctx, examples, m.Evaluated())
+}
+
+// Evaluated describes how a language model reads the examples of an evaluation.
+func (m *Model) Evaluated() data.Evaluated {
+	return data.Evaluated{
 		Task:          m.Task,
 		Input:         m.Network.Input,
 		Tokenizer:     m.Network.Tokenizer(),
 		ContextLength: m.Network.Context(),
-	})
+	}
 }
 
 // TokenizeGroups tokenizes examples that consist of several rows, such as a chosen and a rejected answer. It returns

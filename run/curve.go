@@ -38,6 +38,20 @@ func (c Curve) HasRisen() bool {
 	return last-first > (muchHigher-1)*math.Abs(first) // The loss can be negative if it is a negated reward.
 }
 
+// Evaluations returns the evaluations of the curve by their steps, with that of step 0.
+func (c Curve) Evaluations() map[uint64]train.Evaluation {
+	all := map[uint64]train.Evaluation{}
+	for _, m := range c {
+		if m.Initial != nil {
+			all[0] = *m.Initial
+		}
+		if m.IsEvaluated() {
+			all[m.Step] = m.Evaluation
+		}
+	}
+	return all
+}
+
 // Collapse describes a run whose model has lost much of what it had learned.
 type Collapse struct {
 	// Step is the step with the lowest validation loss. It is 0 if the collapse shows only in the training loss.

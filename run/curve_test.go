@@ -54,7 +54,9 @@ func TestHealth(t *testing.T) {
 
 func TestARunThatOverfitsIsNotStillLearning(t *testing.T) {
 	for last, want := range map[float64]bool{0.6: true, 0.8: false} {
-		c := Curve{{Loss: 1, EvalLoss: new(0.7)}, {Loss: 0.5}, {Loss: 0.1, EvalLoss: new(last)}}
+		c := Curve{{Loss: 1}, {Loss: 0.5}, {Loss: 0.1}}
+		c[0].EvalLoss = new(0.7)
+		c[2].EvalLoss = new(last)
 		if c.IsStillFalling() != want {
 			t.Errorf("with a validation loss from 0.7 to %v: %v, want %v", last, !want, want)
 		}

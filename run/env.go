@@ -18,6 +18,9 @@ type Env struct {
 	Devices []int `json:",omitempty"`
 	// Offline uses only the models, datasets and XLA plugins that are on this machine.
 	Offline bool
+	// DeferWeights plans a job from the configuration, the tokenizer and the file headers of a base model on the Hugging Face Hub. Its
+	// weights are downloaded only if this machine comes to run it, so a cluster can train a model that is too large for this machine.
+	DeferWeights bool `json:",omitempty"`
 	// NoDatasetCache keeps no copy of a large dataset's records and tokens for later commands.
 	NoDatasetCache bool `json:",omitempty"`
 	// AllowPrograms lets untrusted recipes run external programs as graders, which score a model's answers. A recipe is

@@ -48,10 +48,12 @@ type Record struct {
 	// ValidationLoss is normally the loss in Scores. It is the loss that the nodes measured during training if there are
 	// no Scores, and also for embedding models and rerankers.
 	ValidationLoss *float64 `json:"validation_loss,omitempty"`
+	// InitialValidationLoss is the loss that the nodes measured before the first step.
+	InitialValidationLoss *float64 `json:"initial_validation_loss,omitempty"`
 
 	Scores         *metrics.Scores `json:"scores,omitempty"`          // the trained model's scores on the validation set
 	BaseScores     *metrics.Scores `json:"base_scores,omitempty"`     // the base model's scores, if it can do the task
-	NotEvaluated   string          `json:"not_evaluated,omitempty"`   // why Scores is nil although there is a validation set
+	NotEvaluated   string          `json:"not_evaluated,omitempty"`   // why this machine has not run the model on the validation set
 	Forgetting     []Forgetting    `json:"forgetting,omitempty"`      // one for each watched file
 	Samples        []Sample        `json:"samples,omitempty"`         // a language model's answers
 	Mistakes       []Sample        `json:"mistakes,omitempty"`        // the worst predictions of a classifier or a regression

@@ -21,7 +21,7 @@ type Outline struct {
 	Tokens, Labels, Starts int32 // the numbers of stored values
 	Class                  int32 // only for tasks.OneClass
 	Pool, Dataset          int32
-	Validation             bool
+	Validation, Watched    bool
 }
 
 // Outline returns the example's outline, or an error if the example is invalid for info's task (see Example).
@@ -40,6 +40,7 @@ func (x *Example) outline(task tasks.Task) Outline {
 		Pool:       int32(x.Pool),
 		Dataset:    int32(x.Dataset),
 		Validation: x.Validation,
+		Watched:    x.Watched,
 	}
 	if task.Output() == tasks.OneClass && len(x.Labels) > 0 {
 		o.Class = x.Labels[0]
@@ -50,8 +51,11 @@ func (x *Example) outline(task tasks.Task) Outline {
 func (o Outline) words() uint64 { return uint64(o.Tokens) + uint64(o.Labels) + uint64(o.Starts) }
 
 // sortKey defines the order of the examples in the file. Training examples come first, sorted by pool. For
-// tasks.OneClass, each pool is also sorted by class. Validation examples come last, sorted by dataset.
+// tasks.OneClass, each pool is also sorted by class. Validation examples follow, and watched ones come last, both sorted by dataset.
 func (o Outline) sortKey() int64 {
+	if o.Watched {
+		return 1<<62 | 1<<32 | int64(o.Dataset)
+	}
 	if o.Validation {
 		return 1<<62 | int64(o.Dataset)
 	}
@@ -74,12 +78,11 @@ func NewIndex(info Info, outlines []Outline, pools ...Pool) (Index, error) {
 		return Index{}, err
 	}
 
-	datasets, err := countDatasets(outlines)
-	if err != nil {
+	h := header{info: info, pools: pools}
+	if err := h.countDatasets(outlines); err != nil {
 		return Index{}, err
 	}
 
-	h := header{info: info, pools: pools, datasets: datasets}
 	order := make([]int, len(outlines))
 	for i, o := range outlines {
 		h.add(o)
@@ -176,7 +179,7 @@ func (x Index) write(f *os.File, each func(add func(Example) error) error) (Hash
 		return Hash{}, fmt.Errorf("%d examples, but %d in the index", count, len(x.outlines))
 	}
 
-	out.writeAt(appendDatasets(appendPools(nil, h.pools), h.datasets), int64(h.poolsAt()))
+	out.writeAt(h.appendDatasets(appendPools(nil, h.pools)), int64(h.poolsAt()))
 	if err := out.flush(); err != nil {
 		return Hash{}, err
 	}

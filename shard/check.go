@@ -96,6 +96,7 @@ func (c *checker) example(i int) error {
 	e := c.set.entry(i)
 	x, c.words = c.set.read(e, c.words)
 	x.Validation = uint64(i) >= c.set.header.train
+	x.Watched = i >= c.set.Len()+c.set.ValidationLen()
 	c.seen.add(x.outline(c.seen.info.Task))
 
 	if c.seen.info.Task.HasGroups() {

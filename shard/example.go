@@ -38,7 +38,12 @@ type Example struct {
 	Starts []int32
 
 	Validation bool // used only for evaluation
-	Dataset    int  // for a validation example, the position of its dataset in the recipe, from 0
+	// Watched marks a validation example on which forgetting is measured. It is not part of the validation set, and may be longer
+	// than the job's sequence length.
+	Watched bool
+	// Dataset is the position of a validation example's dataset in the recipe, or of a watched example's file among those. It counts
+	// from 0.
+	Dataset int
 
 	// Pool is the index of the subset that a training example belongs to, if the shard mixes several subsets in
 	// fixed proportions. It refers to the pools that are passed to Build, and is 0 if there are none.

@@ -17,7 +17,7 @@ import (
 //	         tokens, uint32 number of labels; the remaining words are Starts
 //	words    int32 values: the Tokens, Labels and Starts of each example in turn
 //	pools    in versions 3 and 4, 16 bytes per pool: uint64 examples, draws
-//	datasets only in version 4: uint64 validation examples of each dataset, and then the uint64 number of datasets
+//	datasets only in version 4: uint64 examples of each validation dataset and each watched file; uint32 number of each
 //	hash     SHA-256 of everything before
 //
 // Each example starts where the previous one ends, without padding, so the same examples always give the same
@@ -26,7 +26,7 @@ const (
 	magic        = "CARSHARD"
 	version      = 2
 	withPools    = 3 // the version of a shard that mixes subsets of its examples (pools) in fixed proportions
-	withDatasets = 4 // the version of a shard whose validation examples are from several datasets
+	withDatasets = 4 // the version of a shard whose validation examples are from several datasets, or watched
 	headerSize   = 72
 	entrySize    = 16
 	hashSize     = sha256.Size
@@ -43,14 +43,19 @@ type header struct {
 	train, validation      uint64
 	tokens, words          uint64
 	pools                  []Pool
-	datasets               []uint64 // the validation examples of each; nil if all are from one
+
+	// datasets and watched divide the validation examples among the recipe's datasets and the watched files. Both are nil if all are
+	// from one dataset.
+	datasets, watched []uint64
 }
 
 // add adds an example to the totals.
 func (h *header) add(o Outline) {
-	h.longest = max(h.longest, int(o.Tokens))
-	if h.info.Task.Output() == tasks.TargetTokens {
-		h.longestTarget = max(h.longestTarget, int(o.Labels))
+	if !o.Watched {
+		h.longest = max(h.longest, int(o.Tokens))
+		if h.info.Task.Output() == tasks.TargetTokens {
+			h.longestTarget = max(h.longestTarget, int(o.Labels))
+		}
 	}
 
 	if o.Validation {

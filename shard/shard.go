@@ -112,8 +112,16 @@ func (s *Set) Vocab() int { return s.header.info.Vocab }
 // Len returns the number of training examples.
 func (s *Set) Len() int { return int(s.header.train) }
 
-// ValidationLen returns the number of validation examples.
-func (s *Set) ValidationLen() int { return int(s.header.validation) }
+// ValidationLen returns the number of validation examples, without the watched ones.
+func (s *Set) ValidationLen() int { return int(s.header.validation) - s.WatchedLen() }
+
+// WatchedLen returns the number of examples on which forgetting is measured.
+func (s *Set) WatchedLen() (n int) {
+	for _, count := range s.header.watched {
+		n += int(count)
+	}
+	return n
+}
 
 // MaxLen returns the number of tokens of the longest example, validation examples
 // included.

@@ -11,6 +11,7 @@ import (
 )
 
 // If the validation examples are from several datasets, each is evaluated in batches of its own, so that it has its own loss.
+// So is each file on which forgetting is measured.
 
 // maxDatasets limits the table of datasets, because every evaluation exchanges counters for each.
 const maxDatasets = 1 << 10
@@ -18,44 +19,54 @@ const maxDatasets = 1 << 10
 // countSize is the size of a number in the file's table of datasets.
 const countSize = 8
 
-// countDatasets returns the number of validation examples from each dataset, or nil if they are all from one.
-func countDatasets(outlines []Outline) ([]uint64, error) {
-	var counts []uint64
-	used := 0
+// countDatasets sets h.datasets and h.watched.
+func (h *header) countDatasets(outlines []Outline) error {
 	for _, o := range outlines {
 		if !o.Validation {
 			continue
 		}
 		if o.Dataset < 0 || o.Dataset >= maxDatasets {
-			return nil, fmt.Errorf(
+			return fmt.Errorf(
 				"validation examples from dataset %d; expected at most %d datasets, so combine their files with a pattern",
 				o.Dataset+1, maxDatasets)
 		}
+		if o.Watched && h.info.Task.HasGroups() {
+			return fmt.Errorf("a watched example; the examples of %v are groups, and cannot be watched", h.info.Task)
+		}
 
-		for len(counts) <= int(o.Dataset) {
-			counts = append(counts, 0)
+		counts := &h.datasets
+		if o.Watched {
+			counts = &h.watched
 		}
-		if counts[o.Dataset] == 0 {
-			used++
+		for len(*counts) <= int(o.Dataset) {
+			*counts = append(*counts, 0)
 		}
-		counts[o.Dataset]++
+		(*counts)[o.Dataset]++
 	}
 
-	if used < 2 {
-		return nil, nil
+	// The last count is never 0, so another one that is not means several datasets.
+	isUsed := func(count uint64) bool { return count > 0 }
+	hasSeveral := len(h.datasets) > 1 && slices.ContainsFunc(h.datasets[:len(h.datasets)-1], isUsed)
+
+	switch {
+	case h.watched == nil && !hasSeveral:
+		h.datasets = nil
+	case h.datasets == nil:
+		h.datasets = []uint64{0}
 	}
-	return counts, nil
+	return nil
 }
 
-func appendDatasets(b []byte, counts []uint64) []byte {
-	if counts == nil {
+func (h *header) appendDatasets(b []byte) []byte {
+	if h.datasets == nil {
 		return b
 	}
 
-	for _, n := range counts {
+	for _, n := range slices.Concat(h.datasets, h.watched) {
 		b = binary.LittleEndian.AppendUint64(b, n)
 	}
-	return binary.LittleEndian.AppendUint64(b, uint64(len(counts)))
+	b = binary.LittleEndian.AppendUint32(b, uint32(len(h.datasets)))
+	return binary.LittleEndian.AppendUint32(b, uint32(len(h.watched)))
 }
 
 // datasetsSize returns the size of the table of datasets in bytes.
@@ -63,43 +74,89 @@ func (h *header) datasetsSize() uint64 {
 	if h.datasets == nil {
 		return 0
 	}
-	return countSize * uint64(len(h.datasets)+1)
+	return countSize * uint64(len(h.datasets)+len(h.watched)+1)
 }
 
 // readDatasets reads the table of datasets, which precedes the file's final hash (see FORMAT.md).
 func (h *header) readDatasets(data []byte) error {
 	end := len(data) - hashSize - countSize
-	n := binary.LittleEndian.Uint64(data[end:])
-	if n < 2 || n > maxDatasets || int(n)*countSize > end {
+	datasets := int(binary.LittleEndian.Uint32(data[end:]))
+	watched := int(binary.LittleEndian.Uint32(data[end+4:]))
+
+	n := datasets + watched
+	if datasets < 1 || n < 2 || max(datasets, watched) > maxDatasets || n*countSize > end {
 		return errors.New("the table of datasets is incomplete: truncated or damaged")
 	}
-
-	total := uint64(0)
-	for at := end - int(n)*countSize; at < end; at += countSize {
-		count := binary.LittleEndian.Uint64(data[at:])
-		h.datasets = append(h.datasets, count)
-		total += min(count, maxItems+1)
+	if watched > 0 && h.info.Task.HasGroups() {
+		return fmt.Errorf("%d watched files; the examples of %v are groups, and cannot be watched", watched, h.info.Task)
 	}
 
+	var counts []uint64
+	total := uint64(0)
+	for at := end - n*countSize; at < end; at += countSize {
+		count := binary.LittleEndian.Uint64(data[at:])
+		counts = append(counts, count)
+		total += min(count, maxItems+1)
+	}
 	if total != h.validation {
 		return fmt.Errorf("the datasets have %d validation examples, expected all %d", total, h.validation)
 	}
+
+	h.datasets = counts[:datasets]
+	h.watched = counts[datasets:]
 	return nil
 }
 
-// EvalDatasets returns the number of datasets that are evaluated separately. It is 1 if all validation examples are from the same.
-// Otherwise the datasets have the numbers of Example.Dataset, and some may be empty.
-func (s *Set) EvalDatasets() int { return max(1, len(s.header.datasets)) }
+// EvalDatasets returns the number of datasets that are evaluated separately, of which the last WatchedFiles are watched. The others
+// have the numbers of Example.Dataset, unless there is only one. Any of them may be empty.
+func (s *Set) EvalDatasets() int { return max(1, len(s.header.datasets)) + s.WatchedFiles() }
+
+// WatchedFiles returns the number of files on which forgetting is measured, up to the last that has an example.
+func (s *Set) WatchedFiles() int { return len(s.header.watched) }
 
 // EvalBatches returns the number of a dataset's evaluation batches: batch j, in [0, EvalBatches), belongs to lane j mod Lanes.
 func (s *Set) EvalBatches(p Sampler, dataset int) int {
-	return (len(s.evalPicks(p)[dataset]) + p.evalRows() - 1) / p.evalRows()
+	picks := s.evalPicks(p)[dataset]
+	rows := s.fittedTo(picks, p).evalRows()
+	return (len(picks) + rows - 1) / rows
+}
+
+// fittedTo returns p if its batches can hold all of the examples, which are sorted by length. Watched examples may be too long for
+// that. Each then gets a batch of its own, whose length is a power of two, or that of the longest.
+func (s *Set) fittedTo(picks []pick, p Sampler) Sampler {
+	if len(picks) == 0 {
+		return p
+	}
+
+	longest := picks[0].tokens
+	longestTarget := 0
+	if s.header.info.Task.Output() == tasks.TargetTokens {
+		for _, x := range picks {
+			longestTarget = max(longestTarget, s.entry(x.example).labels)
+		}
+	}
+	if longest <= slices.Max(p.Buckets) && longestTarget <= p.TargetLen {
+		return p
+	}
+
+	const shortest = 128
+
+	p.MicroBatch = 1
+	p.TargetLen = longestTarget
+	p.Buckets = nil
+	for length := shortest; length < longest; length *= 2 {
+		p.Buckets = append(p.Buckets, length)
+	}
+	p.Buckets = append(p.Buckets, longest)
+	return p
 }
 
 // EvalBatch fills b with a dataset's evaluation batch j. The examples are sorted by length, as in a training step. The seed
 // affects neither which examples are evaluated nor which tokens are masked. The last batch may have empty rows.
 func (s *Set) EvalBatch(b *Batch, p Sampler, dataset, j int) {
 	all := s.evalPicks(p)[dataset]
+	p = s.fittedTo(all, p)
+
 	from := min(j*p.evalRows(), len(all))
 	b.picks = append(b.picks[:0], all[from:min(from+p.evalRows(), len(all))]...)
 
@@ -138,10 +195,16 @@ func (s *Set) evalPicks(p Sampler) [][]pick {
 
 	e.count = count
 	e.picks = make([][]pick, s.EvalDatasets())
-	for k := range count {
-		i := EvalOrder(k, s.ValidationLen())
+	add := func(position, i int) {
 		dataset := s.datasetOf(i)
-		e.picks[dataset] = append(e.picks[dataset], s.pick(uint64(k), s.Len()+i))
+		e.picks[dataset] = append(e.picks[dataset], s.pick(uint64(position), s.Len()+i))
+	}
+
+	for k := range count {
+		add(k, EvalOrder(k, s.ValidationLen()))
+	}
+	for k := range s.WatchedLen() {
+		add(k, s.ValidationLen()+k)
 	}
 
 	for _, picks := range e.picks {
@@ -150,9 +213,9 @@ func (s *Set) evalPicks(p Sampler) [][]pick {
 	return e.picks
 }
 
-// datasetOf returns the dataset of validation example i, or 0 if there is only one.
+// datasetOf returns the dataset of validation example i, in [0, EvalDatasets).
 func (s *Set) datasetOf(i int) int {
-	for dataset, count := range s.header.datasets {
+	for dataset, count := range slices.Concat(s.header.datasets, s.header.watched) {
 		if i -= int(count); i < 0 {
 			return dataset
 		}

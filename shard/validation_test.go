@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -60,5 +61,45 @@ func TestEachDatasetHasItsOwnEvaluationBatches(t *testing.T) {
 				t.Errorf("the file can end at byte %d", at)
 			}
 		}
+	}
+}
+
+func TestWatchedExamplesAreNoValidationExamples(t *testing.T) {
+	examples := []Example{
+		{Tokens: make([]int32, 300), Validation: true, Watched: true, Dataset: 2},
+		{Tokens: make([]int32, 100), Validation: true, Watched: true, Dataset: 2},
+		{Tokens: make([]int32, 3), Validation: true, Watched: true},
+		{Tokens: make([]int32, 4), Validation: true, Watched: true},
+		{Tokens: make([]int32, 2)},
+		{Tokens: make([]int32, 2), Validation: true},
+		{Tokens: make([]int32, 2), Validation: true},
+	}
+
+	path := filepath.Join(t.TempDir(), "data.shard")
+	if _, err := Build(path, Info{Task: tasks.CausalLM, Vocab: 10, Blank: -1}, examples); err != nil {
+		t.Fatal(err)
+	}
+	s, err := Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+
+	p := Sampler{Lanes: 1, MicroBatch: 2, Buckets: []int{2, 4}, EvalExamples: 1}
+	if err := s.Check(p); err != nil || s.ValidationLen() != 2 || s.WatchedLen() != 4 || s.WatchedFiles() != 3 {
+		t.Fatalf("%d validation examples, and %d watched in %d files: %v", s.ValidationLen(), s.WatchedLen(), s.WatchedFiles(), err)
+	}
+
+	// Watched examples have the job's shapes if they fit, and eval_examples does not limit them.
+	var got []string
+	for dataset := range s.EvalDatasets() {
+		for j := range s.EvalBatches(p, dataset) {
+			var b Batch
+			s.EvalBatch(&b, p, dataset, j)
+			got = append(got, fmt.Sprintf("%d: %d in %dx%d", dataset, b.Real, b.Rows, b.Len))
+		}
+	}
+	if want := []string{"0: 1 in 2x2", "1: 2 in 2x4", "3: 1 in 1x300", "3: 1 in 1x128"}; !slices.Equal(got, want) {
+		t.Errorf("the batches are %q, want %q", got, want)
 	}
 }

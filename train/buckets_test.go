@@ -158,7 +158,7 @@ func TestLanesAreAtMostTwoBucketsAheadOfTheAllReduce(t *testing.T) {
 		first := s.start("n1", largeModel{failIn: enginetest.Backward}.configure(&begun))
 		second := s.start("n2", largeModel{}.configure(nil))
 		second.BeforeExchange = func(ctx context.Context, _ uint64, hop allreduce.Hop, _ [][]byte) error {
-			if hop.Phase != allreduce.PhaseExponents {
+			if hop.Phase != allreduce.PhaseExponents && hop.Phase != allreduce.PhaseEval {
 				<-ctx.Done()
 			}
 			return ctx.Err()

@@ -4,25 +4,54 @@ import (
 	"context"
 
 	"carillon/allreduce"
+	"carillon/checkpoint"
 )
 
-// evaluate computes the validation loss if it is due after this step. Each member evaluates its share of the
-// validation set, and an all-reduce adds up their losses and token counts. If that fails, the next roster repeats
-// the evaluation.
-func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
+// evaluateIfDue evaluates the state if that is due after this step. If that fails, the next roster repeats the evaluation.
+func (t *Trainer) evaluateIfDue(ctx context.Context, mesh Mesh, lanes []int) error {
 	step := t.replica.step()
 	due := t.saving.isEvaluationStep(step) && step != t.replica.evaluated
 	if !due {
 		return nil
 	}
 
+	eval, err := t.evaluate(ctx, mesh, lanes)
+	if err != nil {
+		return err
+	}
+
+	t.replica.setEvaluation(eval)
+	return nil
+}
+
+// evaluateInitial evaluates the state before the first step, for the record of that step. Every roster that begins at step 0 does
+// so, and its members therefore need not agree on whether an earlier one has.
+func (t *Trainer) evaluateInitial(ctx context.Context, mesh Mesh, lanes []int) error {
+	if t.replica.step() > 0 || !t.saving.hasEvaluations() {
+		return nil
+	}
+
+	eval, err := t.evaluate(ctx, mesh, lanes)
+	if err != nil {
+		return err
+	}
+
+	t.replica.setInitialEvaluation(eval)
+	return nil
+}
+
+// evaluate computes the losses on the validation set and the watched files. Each member evaluates its share of them, and an
+// all-reduce adds up their losses and token counts.
+func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) (checkpoint.Eval, error) {
+	step := t.replica.step()
 	t.health.noteWork(step)
+
 	evaluation := t.engine.Evaluation(lanes)
 	end := t.activity.Begin("evaluating", 0, int64(evaluation.Len()))
 	local, err := evaluation.Run(ctx, func() { t.activity.Add(1) })
 	end()
 	if err != nil {
-		return engineError(err)
+		return checkpoint.Eval{}, engineError(err)
 	}
 
 	mesh.Begin(step, evaluationRound)
@@ -30,9 +59,9 @@ func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
 	defer cancel()
 	totals, err := allreduce.SumCounters(sumCtx, mesh, local...)
 	if err != nil {
-		return err
+		return checkpoint.Eval{}, err
 	}
 
-	t.replica.setEvaluation(totals)
-	return nil
+	firstWatched := len(totals) - t.cfg.Data.WatchedFiles()
+	return checkpoint.NewEval(step, totals[:firstWatched], totals[firstWatched:]), nil
 }

@@ -179,6 +179,12 @@ func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) erro
 		}
 	}
 
+	if !r.Waits {
+		if err := t.evaluateInitial(ctx, mesh, r.Members[mesh.Rank()].Lanes); err != nil {
+			return err
+		}
+	}
+
 	var lastDirective directive
 	for {
 		if err := t.betweenSteps(ctx, mesh, r); err != nil {
@@ -214,7 +220,7 @@ func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) erro
 // betweenSteps evaluates, reports and saves the current state, and tests the devices, each only if it is due and
 // not yet done.
 func (t *Trainer) betweenSteps(ctx context.Context, mesh Mesh, r roster.Roster) error {
-	if err := t.evaluate(ctx, mesh, r.Members[mesh.Rank()].Lanes); err != nil {
+	if err := t.evaluateIfDue(ctx, mesh, r.Members[mesh.Rank()].Lanes); err != nil {
 		return err
 	}
 	t.replica.report()

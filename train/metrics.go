@@ -15,16 +15,28 @@ import (
 // Metrics is a line of metrics.jsonl: one finished step.
 type Metrics struct {
 	StepInfo
-	Loss            float64  `json:"loss"` // mean over the step's target tokens
-	GradNorm        float64  `json:"grad_norm"`
-	Tokens          int64    `json:"tokens"` // target tokens
-	TokensPerSecond float64  `json:"tokens_per_second"`
-	EvalLoss        *float64 `json:"eval_loss,omitempty"`     // mean over the target tokens of the validation set
-	EvalAccuracy    *float64 `json:"eval_accuracy,omitempty"` // a single-label classifier's accuracy on the validation set
+	Loss            float64 `json:"loss"` // mean over the step's target tokens
+	GradNorm        float64 `json:"grad_norm"`
+	Tokens          int64   `json:"tokens"` // target tokens
+	TokensPerSecond float64 `json:"tokens_per_second"`
+	Evaluation              // after the step; zero if there was none
+
+	// Initial is the evaluation before the first step. Only the line of that step has it.
+	Initial *Evaluation `json:"initial,omitempty"`
+}
+
+// Evaluation holds the metrics of one evaluation.
+type Evaluation struct {
+	EvalLoss     *float64 `json:"eval_loss,omitempty"`     // mean over the target tokens of the validation set
+	EvalAccuracy *float64 `json:"eval_accuracy,omitempty"` // a single-label classifier's accuracy on the validation set
 
 	// EvalLosses has the validation loss of each of the recipe's datasets, and then of its test_datasets, or nil for one without
 	// validation examples. It is empty if all of these are from one dataset.
 	EvalLosses []*float64 `json:"eval_losses,omitempty"`
+
+	// WatchLosses has the loss on each file of the recipe's watch, or nil for one without examples. It is empty unless the nodes
+	// measure forgetting (job.Spec.NodesWatch).
+	WatchLosses []*float64 `json:"watch_losses,omitempty"`
 }
 
 // NewMetrics converts a step's Record, whose losses are totals, to Metrics, whose losses are means per token.
@@ -40,26 +52,35 @@ func NewMetrics(r Record) Metrics {
 		m.TokensPerSecond = float64(m.Tokens) / r.Seconds
 	}
 	if r.Eval != nil {
-		m.SetEvaluation(*r.Eval)
+		m.Evaluation = NewEvaluation(*r.Eval)
+	}
+	if r.InitialEval != nil {
+		m.Initial = new(NewEvaluation(*r.InitialEval))
 	}
 
 	return m
 }
 
-// SetEvaluation sets the validation metrics, given the evaluation after the step.
-func (m *Metrics) SetEvaluation(e checkpoint.Eval) {
-	m.EvalLoss = new(e.Counters.MeanLoss())
+// NewEvaluation converts the totals of an evaluation to means.
+func NewEvaluation(e checkpoint.Eval) Evaluation {
+	means := Evaluation{EvalLoss: e.Loss(), EvalLosses: meanLosses(e.Datasets), WatchLosses: meanLosses(e.Watched)}
 	if accuracy, ok := e.Counters.Accuracy(); ok {
-		m.EvalAccuracy = &accuracy
+		means.EvalAccuracy = &accuracy
 	}
+	return means
+}
 
-	m.EvalLosses = nil
-	for i, c := range e.Datasets {
-		m.EvalLosses = append(m.EvalLosses, nil)
+// IsEvaluated reports whether e holds any loss.
+func (e Evaluation) IsEvaluated() bool { return e.EvalLoss != nil || e.WatchLosses != nil }
+
+func meanLosses(all []allreduce.Counters) (means []*float64) {
+	for i, c := range all {
+		means = append(means, nil)
 		if c[allreduce.Tokens] > 0 {
-			m.EvalLosses[i] = new(c.MeanLoss())
+			means[i] = new(c.MeanLoss())
 		}
 	}
+	return means
 }
 
 // ReadMetrics reads a metrics file. It ignores an unfinished last line, which a full disk or a

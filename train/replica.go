@@ -28,7 +28,8 @@ type replica struct {
 
 	mu sync.Mutex // guards the fields below; it is never held during an update
 	snapshot
-	unreported *Record // the latest step's metrics, until they are sent to the Reporter
+	unreported  *Record          // the latest step's metrics, until they are sent to the Reporter
+	initialEval *checkpoint.Eval // the evaluation of step 0, if this node took part in it
 }
 
 // snapshot is a copy of a replica's fields at one moment. The weights and moments are shared, not copied. They
@@ -103,14 +104,22 @@ func (r *replica) uploaded(w []float32) {
 	r.server.publish(r.state, r.hash, nil)
 }
 
-// setEvaluation records the evaluation of the state, given the counters of each dataset.
-func (r *replica) setEvaluation(datasets []allreduce.Counters) {
+// setEvaluation records the evaluation of the state.
+func (r *replica) setEvaluation(eval checkpoint.Eval) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	r.evaluated = r.state.Step
-	r.lastEval = checkpoint.NewEval(r.state.Step, datasets)
+	r.lastEval = eval
 	r.changes.wake()
+}
+
+// setInitialEvaluation keeps the evaluation of step 0 until step 1 is reported.
+func (r *replica) setInitialEvaluation(eval checkpoint.Eval) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	r.initialEval = &eval
 }
 
 // repeatEvaluationAfter is called with the last step that another member has evaluated. If this node has evaluated a
@@ -145,6 +154,7 @@ func (r *replica) report() {
 	r.mu.Lock()
 	rec := r.unreported
 	eval := r.lastEval
+	initial := r.initialEval
 	r.unreported = nil
 	r.mu.Unlock()
 
@@ -153,6 +163,9 @@ func (r *replica) report() {
 	}
 	if eval.Step == rec.Step {
 		rec.Eval = &eval
+	}
+	if rec.Step == 1 {
+		rec.InitialEval = initial
 	}
 	r.reporter.Stepped(*rec)
 }

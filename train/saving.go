@@ -135,9 +135,12 @@ func (s *saving) describe(status *Status) {
 // finished reports whether the job's last step is done.
 func (s *saving) finished() bool { return s.replica.step() >= s.current().final }
 
+// hasEvaluations reports whether the job has any examples to evaluate.
+func (s *saving) hasEvaluations() bool { return s.data.ValidationLen()+s.data.WatchedLen() > 0 }
+
 // isEvaluationStep reports whether the recipe wants an evaluation after a step.
 func (s *saving) isEvaluationStep(step uint64) bool {
-	if step == 0 || s.data.ValidationLen() == 0 {
+	if step == 0 || !s.hasEvaluations() {
 		return false
 	}
 	return step == s.current().final || isMultiple(step, s.spec.EvalSteps)

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"carillon/allreduce"
 	"carillon/checkpoint"
 	"carillon/engine"
 	"carillon/shard"
@@ -119,7 +118,7 @@ func TestUrgentCheckpointWaitsForItsEvaluation(t *testing.T) {
 		t.Error("the state is saved before its evaluation")
 	}
 
-	s.replica.setEvaluation([]allreduce.Counters{{}})
+	s.replica.setEvaluation(checkpoint.Eval{Step: s.replica.step()})
 	if err := errors.Join(s.saveIfUrgent(0, 1), s.replaceState(stateAt(4)), s.saveIfUrgent(0, 1)); err != nil {
 		t.Fatal(err)
 	}

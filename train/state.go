@@ -42,6 +42,9 @@ type Record struct {
 	Counters allreduce.Counters `json:"counters"`       // summed over all lanes
 	Eval     *checkpoint.Eval   `json:"eval,omitempty"` // the evaluation after this step, or nil
 	Norm     float64            `json:"norm"`           // the mean gradient's norm, before clipping
+
+	// InitialEval is the evaluation before the first step. Only the record of that step has it.
+	InitialEval *checkpoint.Eval `json:"initial_eval,omitempty"`
 }
 
 // StepInfo is the part of a Record that is written to metrics.jsonl unchanged. All nodes

@@ -39,7 +39,7 @@ const pruneDir = "_prune/"
 var (
 	inputKey = regexp.MustCompile(`^(shards/[0-9a-f]{64}(\.json|/[0-9a-f]{64})` +
 		`|inits/[0-9a-f]{64}\.safetensors` +
-		`|models/[0-9a-f]{64}\.json|models/pieces/[0-9a-f]{64})$`)
+		`|models/(files/)?[0-9a-f]{64}\.json|models/pieces/[0-9a-f]{64})$`)
 	holdKey         = regexp.MustCompile(`^[^_/][^/]*/holds/[^/]+$`)
 	announcementKey = regexp.MustCompile(`^` + pruneDir + `[^/]+$`)
 )

@@ -36,7 +36,7 @@ func aModel(t *testing.T) (dir string, names []string) {
 
 // put stores a model, and returns its hash.
 func put(ctx context.Context, store objstore.Store, dir string, names []string, progress Progress) (string, error) {
-	m, err := Read(dir, names)
+	m, err := Read(ctx, store, dir, names, nil)
 	if err != nil {
 		return "", err
 	}
@@ -208,7 +208,7 @@ func TestAModelThatDoesNotFitIsNotFetched(t *testing.T) {
 
 func TestAFileThatChangesIsNotStored(t *testing.T) {
 	dir, _ := aModel(t)
-	m, err := Read(dir, []string{"config.json"})
+	m, err := Read(t.Context(), nil, dir, []string{"config.json"}, nil)
 	if err := errors.Join(err, os.WriteFile(filepath.Join(dir, "config.json"), []byte("[]"), 0o644)); err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,10 @@ const (
 	VerbLostLogs = "lost"     // a job's id as JSON -> []LostLog
 )
 
+// VerbImport makes the leader copy a file from the Hugging Face Hub into the store, or asks how far it has got: ImportRequest ->
+// ImportStatus. It changes nothing in the ledger, and may be repeated.
+const VerbImport = "import"
+
 // These verbs name the orders: the requests that change something. Their comments give the JSON payload. Only the
 // leader answers them, and all are idempotent.
 const (

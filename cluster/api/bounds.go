@@ -67,6 +67,14 @@ var bounds = map[string]bound{
 	"StopRequest.Job":    name,
 	"StopRequest.Reason": {max: 64 << 10}, // Generous, because the leader truncates a long reason.
 
+	"ImportRequest.Token":    {max: 4096},
+	"ImportRequest.Endpoint": {max: 4096},
+	"WeightFile.Repo":        name,
+	"WeightFile.Commit":      hash,
+	"WeightFile.Name":        name,
+	"WeightFile.Size":        {max: 1 << 40},
+	"WeightFile.SHA256":      hash,
+
 	"MetricsRequest.Job":    name,
 	"MetricsRequest.After":  count,
 	"MachinesRequest.After": name,

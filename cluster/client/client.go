@@ -107,6 +107,11 @@ func (c *Client) Submit(ctx context.Context, info wire.JobInfo) error {
 	return c.order(ctx, startTimeout, api.VerbSubmit, info)
 }
 
+// Import makes the leader copy a file from the Hugging Face Hub into the store. Repeat it until the status is done or has an error.
+func (c *Client) Import(ctx context.Context, r api.ImportRequest) (api.ImportStatus, error) {
+	return ask[api.ImportStatus](ctx, c, startTimeout, api.VerbImport, r)
+}
+
 // Status describes a job. An empty id means the oldest job that is open (has not ended), or else the last job.
 func (c *Client) Status(ctx context.Context, id job.ID) (api.Status, error) {
 	return ask[api.Status](ctx, c, answerTimeout, api.VerbStatus, id)

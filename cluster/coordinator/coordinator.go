@@ -66,6 +66,7 @@ type Coordinator struct {
 	hub          *wire.Hub
 	ledger       *ledger.Ledger
 	leader       *leader.Leader
+	importer     *importer
 	openedLedger atomic.Pointer[ledger.Ledger] // the ledger field again, for handlers that may run before Open has set it
 	opened       time.Time                     // when the ledger was opened
 	raftID       string                        // set only with Config.Cluster
@@ -113,6 +114,7 @@ func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 	c.opened = time.Now()
 	c.openedLedger.Store(c.ledger)
 	c.leader = c.newLeader()
+	c.importer = newImporter(cfg.Store)
 	c.applyRevocations()
 	c.registerHandlers()
 	return c, nil
@@ -242,6 +244,7 @@ func (c *Coordinator) Run(ctx context.Context) error {
 
 	err := c.ledger.Close()
 	c.hub.Close()
+	c.importer.close()
 	c.leader.Wait()
 	background.Wait()
 

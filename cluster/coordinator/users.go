@@ -64,6 +64,7 @@ func (c *Coordinator) userHandlers() map[string]handler {
 		api.VerbJobs:     func([]byte) ([]byte, error) { return encode(l.Jobs()) },
 		api.VerbMachines: decoding(func(r api.MachinesRequest) ([]byte, error) { return encode(l.Machines(r)) }),
 		api.VerbCluster:  c.cluster,
+		api.VerbImport:   decoding(func(r api.ImportRequest) ([]byte, error) { return encode(c.importFile(r)) }),
 		api.VerbAudit:    func([]byte) ([]byte, error) { return encode(l.Audit()) },
 		api.VerbLostLogs: decoding(func(id job.ID) ([]byte, error) { return json.Marshal(l.LostLogs(id)) }),
 	}

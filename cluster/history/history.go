@@ -141,7 +141,7 @@ func Metrics(ctx context.Context, store objstore.Store, id job.ID, identity stri
 
 	byStep := map[uint64]train.Metrics{}
 	for _, m := range slices.Concat(pages...) {
-		if m.EvalLoss != nil || byStep[m.Step].EvalLoss == nil {
+		if m.IsEvaluated() || !byStep[m.Step].IsEvaluated() {
 			byStep[m.Step] = m
 		}
 	}

@@ -108,7 +108,7 @@ func (l *metricsLog) readLastStep() error {
 
 // lacks reports whether the file's last line is for step e.Step, but has no validation loss yet.
 func (l *metricsLog) lacks(e checkpoint.Eval) bool {
-	return e.Step > 0 && l.last.Step == e.Step && l.last.EvalLoss == nil
+	return e.Step > 0 && l.last.Step == e.Step && !l.last.IsEvaluated()
 }
 
 // append writes the records of steps that are not in the file yet, and returns the file's last step. It also adds the
@@ -150,7 +150,7 @@ func (l *metricsLog) write(at int64, lines []train.Metrics, e checkpoint.Eval) e
 	var text bytes.Buffer
 	for _, m := range lines {
 		if m.Step == e.Step {
-			m.SetEvaluation(e)
+			m.Evaluation = train.NewEvaluation(e)
 		}
 		if err := json.NewEncoder(&text).Encode(m); err != nil {
 			return fmt.Errorf("step %d: %w", m.Step, err)

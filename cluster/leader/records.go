@@ -26,7 +26,7 @@ type records struct {
 	pending   map[uint64]train.Record // records of later steps
 	gapSince  time.Time               // since when the next record has been missing; zero if there is no gap
 	last      *train.Record           // the record of the highest step
-	evaluated *train.Record           // the record of the highest step with an evaluation
+	evaluated *train.Record           // the record of the highest step with a validation loss
 
 	// eval is the newest evaluation. It is kept apart from the records, because it may arrive after its step's record:
 	// a job that was stopped before an evaluation runs it when it is resumed.
@@ -75,7 +75,7 @@ func (r *records) addHeartbeat(hb wire.NodeHeartbeat) (fault error) {
 			r.last = &rec
 		}
 		r.stepSeconds = cmp.Or(rec.Seconds, r.stepSeconds)
-		if rec.Eval != nil && (r.evaluated == nil || rec.Step > r.evaluated.Step) {
+		if rec.Eval != nil && rec.Eval.Loss() != nil && (r.evaluated == nil || rec.Step > r.evaluated.Step) {
 			r.evaluated = &rec
 		}
 

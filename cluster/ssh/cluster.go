@@ -226,6 +226,15 @@ func (c *Cluster) Stop(ctx context.Context, r api.StopRequest) error {
 	return c.Client().Stop(ctx, r)
 }
 
+// Import passes the request to the current coordinators. If these are replaced meanwhile, the status shows no progress.
+func (c *Cluster) Import(ctx context.Context, r api.ImportRequest) (api.ImportStatus, error) {
+	s, err := c.Client().Import(ctx, r)
+	if err != nil && ctx.Err() == nil && !wire.IsRemote(err) {
+		return api.ImportStatus{}, c.Err()
+	}
+	return s, err
+}
+
 // Metrics returns the metrics that the current coordinators have.
 func (c *Cluster) Metrics(ctx context.Context, id job.ID, after uint64) ([]train.Metrics, error) {
 	return c.Client().Metrics(ctx, id, after)

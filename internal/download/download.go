@@ -156,7 +156,7 @@ func (f File) transfer(ctx context.Context, silence time.Duration, show func(hav
 	defer stall.Stop()
 	defer func() { err = causeOf(ctx, err) }()
 
-	body, err := f.request(ctx, have, func(int) { stall.Reset(silence) })
+	body, err := f.request(ctx, have, f.Size, func(int) { stall.Reset(silence) })
 	if err != nil {
 		return err
 	}
@@ -213,9 +213,9 @@ func (f File) openPartial() (out *os.File, have int64, err error) {
 	return out, have, nil
 }
 
-// request returns the file's content from a byte offset on. If the server ignores the Range header, request
+// request returns the file's content from a byte offset on, at least up to end. If the server ignores the Range header, request
 // discards the bytes before the offset, and calls keepAlive after each read, so that this is not taken for a stall.
-func (f File) request(ctx context.Context, offset int64, keepAlive func(int)) (io.ReadCloser, error) {
+func (f File) request(ctx context.Context, offset, end int64, keepAlive func(int)) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, f.URL, nil)
 	if err != nil {
 		return nil, err
@@ -225,7 +225,11 @@ func (f File) request(ctx context.Context, offset int64, keepAlive func(int)) (i
 	}
 
 	want := http.StatusOK
-	if offset > 0 {
+	switch {
+	case end < f.Size:
+		req.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", offset, end-1))
+		want = http.StatusPartialContent
+	case offset > 0:
 		req.Header.Set("Range", fmt.Sprintf("bytes=%d-", offset))
 		want = http.StatusPartialContent
 	}
@@ -235,7 +239,7 @@ func (f File) request(ctx context.Context, offset int64, keepAlive func(int)) (i
 		return nil, err
 	}
 
-	if resp.StatusCode == http.StatusOK && offset > 0 {
+	if resp.StatusCode == http.StatusOK {
 		if _, err := io.CopyN(io.Discard, &reportingReader{Reader: resp.Body, onRead: keepAlive}, offset); err != nil {
 			resp.Body.Close()
 			return nil, err

@@ -15,6 +15,9 @@ import (
 	"carillon/internal/download"
 )
 
+// EndpointEnv is the environment variable with the address of a mirror.
+const EndpointEnv = "HF_ENDPOINT"
+
 // These defaults are those of huggingface_hub.
 const (
 	defaultEndpoint       = "https://huggingface.co"
@@ -33,7 +36,7 @@ func New(progress io.Writer) Client {
 	stored, _ := os.ReadFile(expandHome(tokenPath))
 
 	return Client{
-		Endpoint: strings.TrimSuffix(cmp.Or(os.Getenv("HF_ENDPOINT"), defaultEndpoint), "/"),
+		Endpoint: strings.TrimSuffix(cmp.Or(os.Getenv(EndpointEnv), defaultEndpoint), "/"),
 		Token:    cmp.Or(strings.TrimSpace(os.Getenv("HF_TOKEN")), strings.TrimSpace(string(stored))),
 		Cache:    expandHome(cache),
 		Offline:  isTrue(cmp.Or(os.Getenv("HF_HUB_OFFLINE"), os.Getenv("TRANSFORMERS_OFFLINE"))),

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net/url"
 	"os"
 	"path"
 	"path/filepath"
@@ -210,7 +209,7 @@ func (s *Snapshot) download(ctx context.Context, files []file, isLocked bool, pr
 	var size int64
 	var all []download.File
 	for _, f := range files {
-		address := s.repo.page(s.client.Endpoint) + "/resolve/" + s.commit + "/" + (&url.URL{Path: f.Path}).EscapedPath()
+		address := s.repo.fileURL(s.client.Endpoint, s.commit, f.Path)
 		partial := s.blob(f) + "." + writer + download.Partial
 		if !isLocked {
 			defer os.Remove(partial)

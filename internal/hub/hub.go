@@ -41,6 +41,9 @@ type Client struct {
 	Offline  bool   // use only the cache
 	Progress io.Writer
 
+	// DeferWeights makes Locate return an outline of a model whose weights are not in the cache, instead of downloading them.
+	DeferWeights bool
+
 	// CheckConfig is optional. It gets a model's config.json before the other files are fetched, and can reject the model.
 	CheckConfig func(config []byte) error
 

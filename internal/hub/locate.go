@@ -23,6 +23,10 @@ import (
 //
 // For a model that has only pytorch_model.bin, Locate returns a copy with safetensors.
 func (c Client) Locate(ctx context.Context, name string) (dir string, err error) {
+	if isOutline(name) {
+		name = Portable(name)
+	}
+
 	info, err := os.Stat(name)
 	if err == nil {
 		if info.Mode().IsRegular() && isGGUF(name) {
@@ -56,6 +60,10 @@ func (c Client) Locate(ctx context.Context, name string) (dir string, err error)
 	if err := checkFormat(name, snapshot.Names()); err != nil {
 		return "", err
 	}
+	if c.DeferWeights && snapshot.lacksWeights() {
+		return snapshot.outline(ctx)
+	}
+
 	if err := snapshot.Fetch(ctx, neededAmong(snapshot.Names())); err != nil {
 		return "", err
 	}

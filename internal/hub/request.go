@@ -126,3 +126,8 @@ func (r Repo) page(endpoint string) string {
 	}
 	return endpoint + "/" + string(r.Kind) + "/" + r.ID
 }
+
+// fileURL returns the address of a file of a commit.
+func (r Repo) fileURL(endpoint, commit, path string) string {
+	return r.page(endpoint) + "/resolve/" + commit + "/" + (&url.URL{Path: path}).EscapedPath()
+}

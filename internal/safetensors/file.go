@@ -134,9 +134,12 @@ func readIndex(path string) (names []string, fileOf map[string]string, err error
 	return names, index.WeightMap, nil
 }
 
-// add maps a file into memory, validates it, and adds its tensors to d.
+// add maps a file into memory, validates it, and adds its tensors to d. A missing file may have an excerpt.
 func (d *Dir) add(path string) error {
 	f, err := os.Open(path)
+	if errors.Is(err, fs.ErrNotExist) && HasExcerpt(path) {
+		return d.addExcerpt(path)
+	}
 	if err != nil {
 		return err
 	}
@@ -155,6 +158,20 @@ func (d *Dir) add(path string) error {
 	tensors, err := parse(m)
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
+	}
+	d.tensors = append(d.tensors, tensors...)
+	return nil
+}
+
+func (d *Dir) addExcerpt(path string) error {
+	e, err := ReadExcerpt(path)
+	if err != nil {
+		return err
+	}
+
+	tensors, err := e.tensors(path)
+	if err != nil {
+		return fmt.Errorf("%s: %w", path+excerptSuffix, err)
 	}
 	d.tensors = append(d.tensors, tensors...)
 	return nil
@@ -204,6 +221,9 @@ func (d *Dir) Same(a, b string) (bool, error) {
 
 	if !slices.Equal(x.Shape, y.Shape) {
 		return false, nil
+	}
+	if err := cmp.Or(x.checkHasValues(), y.checkHasValues()); err != nil {
+		return false, err
 	}
 	if x.DType == y.DType && x.parts == nil && y.parts == nil {
 		return bytes.Equal(x.data, y.data), nil
@@ -266,7 +286,43 @@ func (d *Dir) Row(name string, row int, dst []float32) error {
 		return fmt.Errorf("tensor %q has shape %v, and no row %d of %d elements", name, t.Shape, row, len(dst))
 	}
 
+	if err := t.checkHasValues(); err != nil {
+		return err
+	}
+
 	size := len(t.data) / t.Shape[0]
 	t.data = t.data[row*size:][:size]
 	return t.float32s(dst)
+}
+
+// Rows returns some rows of a matrix. If they are not all in its excerpt, the error is a *MissingError that says which to download.
+func (d *Dir) Rows(name string, rows []int) ([][]float32, error) {
+	t, err := d.tensor(name)
+	if err != nil {
+		return nil, err
+	}
+	if len(t.Shape) != 2 || slices.ContainsFunc(rows, func(row int) bool { return row < 0 || row >= t.Shape[0] }) {
+		return nil, fmt.Errorf("tensor %q has shape %v, and lacks some of the rows", name, t.Shape)
+	}
+
+	var stored [][]byte
+	size := int64(t.Shape[1]) * sizes[t.DType]
+	if t.excerpt != nil {
+		if stored, err = t.rowsFromExcerpt(rows, size); err != nil {
+			return nil, err
+		}
+	} else {
+		for _, row := range rows {
+			stored = append(stored, t.data[int64(row)*size:][:size])
+		}
+	}
+
+	values := make([][]float32, len(rows))
+	for i, data := range stored {
+		values[i] = make([]float32, t.Shape[1])
+		if err := (Info{Name: name, DType: t.DType, data: data}).float32s(values[i]); err != nil {
+			return nil, err
+		}
+	}
+	return values, nil
 }

@@ -39,7 +39,12 @@ type Info struct {
 	Shape []int
 
 	data     []byte // the tensor's bytes in the mapped file
+	offset   int64  // where they begin: in a file's data, or for an excerpt in the whole file
 	verbatim bool
+
+	// A tensor of an excerpt has these fields instead of data.
+	excerpt *Excerpt
+	path    string
 
 	// A fused tensor (experts.go) has parts instead of data.
 	parts       []Info
@@ -99,22 +104,32 @@ func parse(b []byte) ([]Info, error) {
 		return nil, fmt.Errorf("the header has %d bytes; the limit is %d", headerSize, maxHeader)
 	}
 
-	entries, err := parseHeader(rest[:headerSize])
+	data := rest[headerSize:]
+	tensors, err := parseTensors(rest[:headerSize], int64(len(data)))
+	for i, t := range tensors {
+		end := t.offset + t.Bytes()
+		tensors[i].data = data[t.offset:end:end]
+	}
+	return tensors, err
+}
+
+// parseTensors checks a header against the size of the data that follows it, and returns its tensors, sorted by name.
+func parseTensors(header []byte, dataSize int64) ([]Info, error) {
+	entries, err := parseHeader(header)
 	if err != nil {
 		return nil, fmt.Errorf("header: %w", err)
 	}
 
-	data := rest[headerSize:]
 	tensors := make([]Info, 0, len(entries))
 	for name, e := range entries {
-		t, err := e.locate(name, data)
+		t, err := e.locate(name, dataSize)
 		if err != nil {
 			return nil, fmt.Errorf("tensor %q: %w", name, err)
 		}
 		tensors = append(tensors, t)
 	}
 
-	if err := checkCoverage(entries, int64(len(data))); err != nil {
+	if err := checkCoverage(entries, dataSize); err != nil {
 		return nil, err
 	}
 
@@ -168,8 +183,8 @@ func parseHeader(b []byte) (map[string]entry, error) {
 	return entries, nil
 }
 
-// locate checks a tensor's type, shape and offsets, and finds its bytes in data.
-func (e entry) locate(name string, data []byte) (Info, error) {
+// locate checks a tensor's type, shape and offsets, given the size of the file's data.
+func (e entry) locate(name string, dataSize int64) (Info, error) {
 	if len(e.Shape) > maxDimensions {
 		return Info{}, fmt.Errorf("%d dimensions; the limit is %d", len(e.Shape), maxDimensions)
 	}
@@ -181,7 +196,7 @@ func (e entry) locate(name string, data []byte) (Info, error) {
 	t := Info{Name: name, DType: e.DType, Shape: make([]int, len(e.Shape))}
 	size := elementSize // the tensor's bytes, once multiplied by all dimensions
 	for i, d := range e.Shape {
-		implausible := d < 0 || d > int64(len(data))+1<<20
+		implausible := d < 0 || d > dataSize+1<<20
 		overflows := d > 0 && size > math.MaxInt64/d/2
 		if implausible || overflows {
 			return Info{}, fmt.Errorf("shape %v is not valid", e.Shape)
@@ -192,15 +207,15 @@ func (e entry) locate(name string, data []byte) (Info, error) {
 
 	from := e.Offsets[0]
 	to := e.Offsets[1]
-	if from < 0 || to < from || to > int64(len(data)) {
+	if from < 0 || to < from || to > dataSize {
 		return Info{}, fmt.Errorf("data_offsets [%d, %d] lie outside the %d bytes of data: the file is truncated or damaged",
-			from, to, len(data))
+			from, to, dataSize)
 	}
 	if to-from != size {
 		return Info{}, fmt.Errorf("data_offsets [%d, %d] hold %d bytes, but %s%v needs %d", from, to, to-from, e.DType, e.Shape, size)
 	}
 
-	t.data = data[from:to:to]
+	t.offset = from
 	return t, nil
 }
 

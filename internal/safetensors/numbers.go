@@ -18,6 +18,9 @@ func (t Info) float32s(dst []float32) error {
 		}
 		return nil
 	}
+	if err := t.checkHasValues(); err != nil {
+		return err
+	}
 
 	switch t.DType {
 	case F32:

@@ -81,6 +81,9 @@ func WriteEach(w io.Writer, infos []Info, fill func(t Info, dst []float32) error
 
 func (t Info) copyTo(w io.Writer) error {
 	for _, part := range t.Stored() {
+		if err := part.checkHasValues(); err != nil {
+			return err
+		}
 		if _, err := w.Write(part.data); err != nil {
 			return err
 		}

@@ -115,6 +115,8 @@ type Tokens struct {
 	ReplaysText bool
 	Replayed    []Longest // maximum lengths in each dataset with replay: true, except plain text
 
+	Watched int // tokens that each evaluation reads to measure forgetting
+
 	StopTokens    []int32           // the tokens that end a sampled answer
 	ReasoningTags job.ReasoningTags // the tags around the reasoning in a sampled answer
 

@@ -2,6 +2,7 @@ package recipe
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -11,6 +12,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 
 	"carillon/job"
 )
@@ -65,6 +67,28 @@ func Differences(here, there job.Spec) []string {
 		if !reflect.DeepEqual(a[name], b[name]) {
 			diff = append(diff, fmt.Sprintf("%s is %s here and %s there", name, formatValue(a[name]), formatValue(b[name])))
 		}
+	}
+	return append(diff, watchDifferences(here, there)...)
+}
+
+// watchDifferences compares the keys that choose the watched examples, if these are part of the tokenized dataset.
+func watchDifferences(here, there job.Spec) (diff []string) {
+	if !here.NodesWatch() || !there.NodesWatch() {
+		return nil
+	}
+
+	names := func(s job.Spec) string {
+		files := s.Watched()
+		for i, file := range files {
+			files[i] = job.BaseName(file)
+		}
+		return cmp.Or(strings.Join(files, ","), job.WatchNone)
+	}
+
+	if names(here) != names(there) {
+		diff = append(diff, fmt.Sprintf("watch is %q here and %q there", names(here), names(there)))
+	} else if here.WatchTokens != there.WatchTokens && here.Watched() != nil {
+		diff = append(diff, fmt.Sprintf("watch_tokens is %d here and %d there", here.WatchTokens, there.WatchTokens))
 	}
 	return diff
 }

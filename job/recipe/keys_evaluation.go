@@ -3,7 +3,6 @@ package recipe
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 
@@ -74,7 +73,11 @@ func evaluationKeys() []key {
 			name: "watch_points",
 			doc: "0, which means 4 for an adapter with at least 40 steps, otherwise 1; for a full model, the last three existing " +
 				"checkpoints are measured too",
-			bounds:          between(0, 1000),
+			bounds: between(0, 1000),
+			check: func(r *resolver) string {
+				return when(r.spec.WatchPoints > 0 && r.spec.NodesWatch(),
+					"has no effect, because the nodes measure this job's forgetting in each evaluation; set eval_steps instead")
+			},
 			outsideIdentity: true,
 			remote:          anyValue,
 			trainingOnly:    true,
@@ -125,13 +128,16 @@ func chooseEvalSteps(r *resolver) (any, string) {
 	}
 
 	evaluated := min(validation.Count, cmp.Or(s.EvalExamples, validation.Count))
-	evaluatedTokens := float64(validation.Tokens) * float64(evaluated) / float64(validation.Count)
+	evaluatedTokens := float64(validation.Tokens)*float64(evaluated)/float64(validation.Count) + float64(r.facts.Tokens.Watched)
 	tokensPerRow := float64(max(1, epoch.Tokens)) / float64(epoch.Count)
 
 	// These intervals are in rows.
-	affordable := int(math.Ceil(trainedPerEvaluated * evaluatedTokens / tokensPerRow))
-	perEpoch := max(epoch.Count, 3*evaluated)
 	inJob := max(int(s.NumEpochs*float64(epoch.Count)), s.MaxSteps*r.batchSize())
+	perEpoch := max(epoch.Count, 3*evaluated)
+
+	evaluations := int(float64(inJob) * tokensPerRow / (trainedPerEvaluated * max(1, evaluatedTokens)))
+	afterSteps := max(1, evaluations-1) // One evaluation is that of step 0.
+	affordable := (inJob + afterSteps - 1) / afterSteps
 
 	interval := max(min(affordable, perEpoch), inJob/maxEvaluations)
 	steps := (interval + r.batchSize() - 1) / r.batchSize()

@@ -32,7 +32,7 @@ func (j Job) Export(ctx context.Context, dir string) (export.Result, error) {
 // lowest validation loss if the recipe asks for that.
 func (j Job) exportCheckpoint(ctx context.Context, name, dir string) (export.Result, error) {
 	r := j.Run
-	stored := export.Job{ID: r.Job, Identity: r.Identity, Step: r.Steps, State: name, Progress: j.Env.Progress}
+	stored := export.Job{ID: r.Job, Identity: r.Identity, Step: r.Steps, State: name, Locate: j.Env.Locate, Progress: j.Env.Progress}
 	return export.FromStore(ctx, j.Store, stored, dir, j.Spec.BaseModel)
 }
 

@@ -21,6 +21,9 @@ import (
 type evaluator struct {
 	Job
 	wroteReference bool // whether verify.json has been written
+
+	tooSlow   error // why this machine does not run the model at all, or nil
+	maxTokens int   // the size of the validation sample, or 0 for all
 }
 
 // Evaluate scores the exported model, measures its forgetting, checks the loss curve for problems, and writes verify.json
@@ -36,9 +39,18 @@ func (j Job) Evaluate(ctx context.Context) error {
 		return err
 	}
 
+	evaluations := curve.Evaluations()
+	r.InitialValidationLoss = evaluations[0].EvalLoss
+	e.takeNodeForgetting(ctx, evaluations)
+
+	e.tooSlow = e.checkAffordable(ctx)
 	if err := e.evaluate(ctx); err != nil {
 		r.NotEvaluated = err.Error()
 	}
+	if losses, known := e.nodeLosses(); known && r.Scores == nil {
+		e.takeNodeScores(losses)
+	}
+
 	e.ensureThreshold(ctx)
 	if err := e.ensureReference(ctx); err != nil {
 		return fmt.Errorf("the result is in %s, but its hashes cannot be written: %w", r.Export, err)
@@ -72,21 +84,23 @@ func (e *evaluator) evaluate(ctx context.Context) error {
 		e.watchAlone(ctx)
 		return nil
 	}
-	if err := e.checkCopiesFit(ctx, 1); err != nil {
-		return err
-	}
 
+	err := e.withResult(ctx, e.evaluateModel)
+	if err != nil && e.lacksForgetting() && ctx.Err() == nil {
+		e.warnUnwatched(err)
+	}
+	return err
+}
+
+func (e *evaluator) evaluateModel(ctx context.Context, m *predict.Model) error {
 	e.Env.Progress("evaluating the result", 0, 0)
 	d, err := e.validation(ctx)
 	if err != nil {
 		return err
 	}
 
-	m, err := predict.Open(ctx, e.Env, e.Run.Export)
-	if err != nil {
-		return err
-	}
-	defer m.Close()
+	kept, _ := e.Examples(ctx) // d is a part of them, so they have been read.
+	e.maxTokens = e.tokenLimit(kept)
 
 	options := e.evalOptions()
 	options.FitThreshold = true
@@ -112,6 +126,9 @@ func (e *evaluator) evaluate(ctx context.Context) error {
 
 // withResult loads the exported model, passes it to fn, and closes it.
 func (e *evaluator) withResult(ctx context.Context, fn func(context.Context, *predict.Model) error) error {
+	if e.tooSlow != nil {
+		return e.tooSlow
+	}
 	if err := e.checkCopiesFit(ctx, 1); err != nil {
 		return err
 	}
@@ -157,11 +174,11 @@ func (e *evaluator) evalOptions() eval.Options {
 	case e.Metric.OfAnswers:
 		return eval.Options{}.For(e.Metric, e.Answers)
 	case e.NoDiagnostics, e.Spec.TaskType == tasks.GRPO:
-		return eval.Options{}
+		return eval.Options{MaxTokens: e.maxTokens}
 	case e.Answers == 0:
-		return eval.Options{Answers: sampleAnswers, MaxNewTokens: min(sampleAnswerTokens, e.Spec.Input.AnswerLength)}
+		return eval.Options{Answers: sampleAnswers, MaxNewTokens: min(sampleAnswerTokens, e.Spec.Input.AnswerLength), MaxTokens: e.maxTokens}
 	}
-	return eval.Options{Answers: e.Answers}
+	return eval.Options{Answers: e.Answers, MaxTokens: e.maxTokens}
 }
 
 // score copies the evaluation of the model m on the validation set d into the run's record, and adds the scores of
@@ -176,7 +193,8 @@ func (e *evaluator) score(ctx context.Context, m *predict.Model, d *eval.Data, r
 
 	// Replace the validation loss measured during training with that of the exported model. Embedding models and
 	// rerankers are the exception: package eval defines their loss differently, so it would not match the loss curve.
-	if r.ValidationLoss == nil || !eval.HasOwnLoss(m.Task) {
+	// The loss of a sample is no replacement either.
+	if r.ValidationLoss == nil || (!eval.HasOwnLoss(m.Task) && !result.Sampled) {
 		r.ValidationLoss = new(result.StandardizedLoss(e.Spec.TargetScale))
 	}
 
@@ -185,6 +203,10 @@ func (e *evaluator) score(ctx context.Context, m *predict.Model, d *eval.Data, r
 	}
 
 	r.Scores = e.scoresOf(result)
+	if losses, known := e.nodeLosses(); known && result.Sampled && e.Spec.StartsUnchanged() {
+		e.takeNodeScores(losses)
+	}
+
 	if e.SavePredictions {
 		if err := e.savePredictions(result); err != nil {
 			e.keepWarning("the predictions are not saved: " + err.Error())

@@ -27,6 +27,7 @@ type Job struct {
 	TotalSteps    uint64 // the steps of the whole job, even if it has stopped earlier
 	TrainedHere   bool   // whether the nodes ran on this machine
 	HasValidation bool
+	MissingBytes  int64 // of the base model's weights, which this machine would have to download
 	Files         Files
 	// Examples returns the job's examples. A resumed job reads its data files only at the first call, which fails if they
 	// have changed.

@@ -15,12 +15,12 @@ import (
 	"carillon/model/sentence"
 	"carillon/predict"
 	"carillon/run"
-	"carillon/run/report"
 )
 
 // watchAlone loads the trained model only to measure its forgetting. It is for runs without a validation set.
 func (e *evaluator) watchAlone(ctx context.Context) {
-	if !e.measuresForgetting() {
+	addsToNodes := e.measuresForgetting() && e.tooSlow == nil && (e.Answers > 0 || e.Spec.BaseBits() > 0)
+	if !e.lacksForgetting() && !addsToNodes {
 		return
 	}
 
@@ -33,6 +33,9 @@ func (e *evaluator) measuresForgetting() bool {
 	return len(e.Files.watched) > 0 && e.Run.State != job.Paused
 }
 
+// lacksForgetting reports whether this machine must measure forgetting: the nodes have not, or their metrics were lost.
+func (e *evaluator) lacksForgetting() bool { return e.measuresForgetting() && e.Run.Forgetting == nil }
+
 func (e *evaluator) warnUnwatched(err error) {
 	reason := err.Error()
 	if errors.Is(err, context.Canceled) {
@@ -41,33 +44,80 @@ func (e *evaluator) warnUnwatched(err error) {
 	e.keepWarning("forgetting is not measured: " + reason)
 }
 
-// watchForgetting compares the trained model m with the model before training, on each watched file. It records
-// the results in the run, and warns if the loss has risen by more than watch_limit.
-func (e *evaluator) watchForgetting(ctx context.Context, m *predict.Model) error {
+// watchForgetting completes the run's forgetting with what only this machine can measure on the trained model m.
+func (e *evaluator) watchForgetting(ctx context.Context, m *predict.Model) (err error) {
 	if !e.measuresForgetting() {
 		return nil
 	}
 
 	e.Env.Progress("measuring forgetting", 0, 0)
-	start, err := e.openStart(ctx, m)
+	if e.lacksForgetting() {
+		err = e.watchFiles(ctx, m)
+	} else if e.Answers > 0 {
+		err = e.addWatchedAnswers(ctx, m)
+	}
 	if err != nil {
 		return err
-	}
-
-	watches := make([]*eval.Watch, len(e.Files.watched))
-	for i, file := range e.Spec.Watched() {
-		if watches[i], err = e.watchFile(ctx, m, start, i); err != nil {
-			return fmt.Errorf("%s: %w", file, err)
-		}
 	}
 
 	if err := e.addUnquantized(ctx, m); err != nil {
 		e.keepWarning("the loss from quantizing is not measured: " + err.Error())
 	}
+	return nil
+}
+
+// watchFiles compares m with the model before training, on each watched file, and records the results in the run.
+func (e *evaluator) watchFiles(ctx context.Context, m *predict.Model) error {
+	start, err := e.openStart(ctx, m)
+	if err != nil {
+		return err
+	}
+
+	var watches []*eval.Watch
+	for i, file := range e.Spec.Watched() {
+		w, f, err := e.watchFile(ctx, m, start, file)
+		if err != nil {
+			return fmt.Errorf("%s: %w", file, err)
+		}
+
+		watches = append(watches, w)
+		e.recordForgetting(ctx, f, i)
+	}
+
 	if err := e.addCurves(ctx, m, watches); err != nil {
 		e.keepWarning("forgetting has no curve: " + err.Error())
 	}
 	return nil
+}
+
+// addWatchedAnswers replaces the nodes' losses on the user's files by scores that include those of generated answers.
+func (e *evaluator) addWatchedAnswers(ctx context.Context, m *predict.Model) (err error) {
+	var start *predict.Model
+
+	for i, measured := range e.Run.Forgetting {
+		if measured.File == job.WatchGeneral {
+			continue
+		}
+		if start == nil {
+			if start, err = e.openStart(ctx, m); err != nil {
+				return err
+			}
+		}
+
+		_, f, err := e.watchFile(ctx, m, start, measured.File)
+		if err != nil {
+			return fmt.Errorf("%s: %w", measured.File, err)
+		}
+
+		f.Curve = measured.Curve
+		e.Run.Forgetting[i] = f
+	}
+	return nil
+}
+
+// watchedData returns the records of a watched file.
+func (e *evaluator) watchedData(file string) *eval.Data {
+	return e.Files.watched[slices.Index(e.Spec.Watched(), file)]
 }
 
 // openStart opens the model that training started from. It returns a nil model and no error if that model has no
@@ -98,10 +148,8 @@ func (e *evaluator) openStart(ctx context.Context, m *predict.Model) (start *pre
 	return start, nil
 }
 
-// watchFile measures and records the forgetting of m on the i-th watched file. The returned Watch can measure
-// other checkpoints on the same records.
-func (e *evaluator) watchFile(ctx context.Context, m, start *predict.Model, i int) (*eval.Watch, error) {
-	file := e.Spec.Watched()[i]
+// watchFile measures the forgetting of m on a watched file. The returned Watch can measure other checkpoints on the same records.
+func (e *evaluator) watchFile(ctx context.Context, m, start *predict.Model, file string) (w *eval.Watch, f run.Forgetting, err error) {
 	o := eval.Options{Answers: e.Answers}
 	if file == job.WatchGeneral {
 		// "watch: general" selects built-in prompts that have many right answers. Comparing generated text with just
@@ -109,24 +157,16 @@ func (e *evaluator) watchFile(ctx context.Context, m, start *predict.Model, i in
 		o.Answers = 0
 	}
 
-	w, err := eval.NewWatch(ctx, m, start, e.Files.watched[i], e.Spec.WatchTokens)
-	if err != nil {
-		return nil, err
+	if w, err = eval.NewWatch(ctx, m, start, e.watchedData(file), e.Spec.WatchTokens); err != nil {
+		return nil, f, err
 	}
-	f, err := w.Forgetting(ctx, m, o)
-	if err != nil {
-		return nil, err
+	if f, err = w.Forgetting(ctx, m, o); err != nil {
+		return nil, f, err
 	}
 
 	f.File = file
-	f.Step = cmp.Or(e.Run.BestStep, e.Run.Steps)
-	e.Run.Forgetting = append(e.Run.Forgetting, f)
-
-	e.warnOfTrained(ctx, file, i)
-	if warning := report.ForgettingWarning(e.Spec.Objective, e.Spec.Tuning, e.Spec.WatchLimit, f); warning != "" {
-		e.keepWarning(warning)
-	}
-	return w, nil
+	f.Step = e.exportedStep()
+	return w, f, nil
 }
 
 // addUnquantized also compares a language model with the unquantized base model, if training used a quantized one.
@@ -158,8 +198,8 @@ func (e *evaluator) addUnquantized(ctx context.Context, m *predict.Model) error 
 		return err
 	}
 
-	for i, d := range e.Files.watched {
-		w, err := eval.NewWatch(ctx, m, original, d, e.Spec.WatchTokens)
+	for i, measured := range e.Run.Forgetting {
+		w, err := eval.NewWatch(ctx, m, original, e.watchedData(measured.File), e.Spec.WatchTokens)
 		if err != nil {
 			return err
 		}
@@ -253,8 +293,7 @@ func (e *evaluator) setCurve(f *run.Forgetting, checkpoints []run.Drift) {
 
 	// The curve starts with zero forgetting at step 0. That point is left out for methods such as prompt tuning,
 	// whose untrained adapter already changes the model's output.
-	startsUnchanged := e.Spec.InitFrom != "" || !job.MethodNamed(e.Spec.Method).ChangesOutput
-	if f.KL != nil && startsUnchanged {
+	if f.KL != nil && e.Spec.StartsUnchanged() {
 		f.Curve = append(f.Curve, run.Drift{Values: f.Before, LossChange: &metrics.Estimate{}, KL: &metrics.Estimate{}})
 	}
 	slices.SortFunc(f.Curve, func(a, b run.Drift) int { return cmp.Compare(a.Step, b.Step) })
@@ -272,7 +311,7 @@ func (e *evaluator) watchedCheckpoints(ctx context.Context) ([]checkpoint.Manife
 	takesAny := e.Spec.ExportsFullModel() && e.Spec.WatchPoints == 0
 
 	states, err := e.storedCheckpoints(ctx, func(step uint64) bool {
-		if step == 0 || step == cmp.Or(r.BestStep, r.Steps) {
+		if step == 0 || step == e.exportedStep() {
 			return false
 		}
 		return takesAny || e.Spec.WatchesState(step, steps) || step == r.Steps

@@ -8,6 +8,7 @@ import (
 	"carillon/data/schema"
 	"carillon/eval"
 	"carillon/job"
+	"carillon/plan"
 	"carillon/predict"
 	"carillon/run"
 )
@@ -47,11 +48,24 @@ type Examples struct {
 	validationErr  error            // why validation could not be built
 	trainingSample []schema.Example // what the baselines are fitted to
 	trainedOn      []int            // for each file of the recipe key watch, how many of its records were trained on
+
+	validationTokens int                  // of the examples that are evaluated
+	watched          []data.WatchedSample // what the nodes measure of each of these files
 }
 
-// KeepExamples takes what the evaluation needs from a corpus, which may then be freed.
-func KeepExamples(ctx context.Context, corpus *data.Corpus, spec job.Spec, files Files) (_ *Examples, err error) {
-	kept := &Examples{}
+// KeepExamples takes what the evaluation needs from a plan's data, which may then be freed. It requires p.HasData().
+func KeepExamples(ctx context.Context, env run.Env, p *plan.Plan, spec job.Spec, files Files) (*Examples, error) {
+	corpus, err := p.Corpus(ctx, env)
+	if err != nil {
+		return nil, err
+	}
+
+	report := p.Report()
+	kept := &Examples{validationTokens: report.ValidationTokens, watched: p.Watched()}
+	if n := spec.EvalExamples; n > 0 && n < report.ValidationExamples {
+		kept.validationTokens = report.ValidationTokens * n / report.ValidationExamples
+	}
+
 	if kept.trainingSample, err = eval.TrainingSample(ctx, corpus, spec); err != nil {
 		return nil, err
 	}

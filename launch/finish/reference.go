@@ -2,6 +2,7 @@ package finish
 
 import (
 	"context"
+	"errors"
 
 	"carillon/predict"
 )
@@ -15,6 +16,10 @@ func (e *evaluator) ensureReference(ctx context.Context) error {
 
 	e.Env.Progress("computing the probes", 0, 0)
 	if err := e.withResult(ctx, e.writeReference); err != nil {
+		if errors.Is(err, e.tooSlow) {
+			err = errors.New("the submitting machine has not run the model")
+		}
+
 		e.keepWarning(predict.NoProbesWarning(err))
 		return predict.WriteHashes(e.Run.Export, err)
 	}

@@ -39,11 +39,15 @@ func (e *evaluator) ensureThreshold(ctx context.Context) {
 		return
 	}
 
-	err := e.withResult(ctx, func(ctx context.Context, m *predict.Model) error {
-		if !e.Spec.ChoosesThreshold() {
-			return e.storeThreshold(m, cmp.Or(e.Spec.Threshold, job.DefaultThreshold), "")
+	// A threshold that needs no tuning is stored even if this machine cannot run the model.
+	if !e.Spec.ChoosesThreshold() {
+		if err := e.storeGivenThreshold(); err != nil {
+			e.keepWarning("the model's threshold is not set: " + err.Error())
 		}
+		return
+	}
 
+	err := e.withResult(ctx, func(ctx context.Context, m *predict.Model) error {
 		kept, err := e.Examples(ctx)
 		if err != nil {
 			return err
@@ -57,4 +61,14 @@ func (e *evaluator) ensureThreshold(ctx context.Context) {
 	if err != nil {
 		e.keepWarning("the model's threshold is not set: " + err.Error())
 	}
+}
+
+func (e *evaluator) storeGivenThreshold() error {
+	threshold := cmp.Or(e.Spec.Threshold, job.DefaultThreshold)
+	if err := predict.WriteThreshold(e.Run.Export, threshold); err != nil {
+		return err
+	}
+
+	e.Run.Threshold = threshold
+	return nil
 }

@@ -20,6 +20,9 @@ func Curve(steps []train.Metrics) Chart {
 	for _, m := range steps {
 		name = m.LossName()
 		trained = append(trained, Point{X: float64(m.Step), Estimate: metrics.Estimate{Value: name.Of(m.Loss)}})
+		if m.Initial != nil && m.Initial.EvalLoss != nil {
+			validation = append(validation, Point{X: 0, Estimate: metrics.Estimate{Value: name.Of(*m.Initial.EvalLoss)}})
+		}
 		if m.EvalLoss != nil {
 			validation = append(validation, Point{X: float64(m.Step), Estimate: metrics.Estimate{Value: name.Of(*m.EvalLoss)}})
 		}
@@ -74,6 +77,10 @@ func datasetLines(r run.Record, steps run.Curve) (lines []string) {
 	}
 
 	first := evaluated[0]
+	if initial := steps[0].Initial; initial != nil {
+		first = train.Metrics{Evaluation: *initial}
+	}
+
 	last := evaluated[len(evaluated)-1]
 	name := last.LossName()
 

@@ -108,6 +108,9 @@ func trainingLine(r run.Record) string {
 	if r.ValidationLoss != nil {
 		line += ", validation " + r.Task.LossName().Format(*r.ValidationLoss)
 	}
+	if before := r.InitialValidationLoss; before != nil && r.Scores == nil && r.ValidationLoss != nil {
+		line += fmt.Sprintf(" (%.4f before training)", r.Task.LossName().Of(*before))
+	}
 
 	// The losses that were shown during training have class weights, but the final evaluation has none.
 	isClassWeights := func(s recipe.Setting) bool { return s.Key == "class_weights" }

@@ -63,6 +63,10 @@ func stepPoints(steps []train.Metrics, earliest, now time.Time) (points []point)
 		}
 
 		loss := m.LossName()
+		if m.Initial != nil {
+			points = append(points, evaluationPoints(*m.Initial, loss, 0, ended)...)
+		}
+
 		add("train/"+string(loss), loss.Of(m.Loss))
 		for _, key := range slices.Sorted(maps.Keys(m.Objective)) {
 			if key != string(loss) {
@@ -73,17 +77,32 @@ func stepPoints(steps []train.Metrics, earliest, now time.Time) (points []point)
 		add("train/learning_rate", m.LearningRate)
 		add("train/grad_norm", m.GradNorm)
 		add("train/tokens_per_second", m.TokensPerSecond)
-		if m.EvalLoss != nil {
-			add("eval/"+string(loss), loss.Of(*m.EvalLoss))
+		points = append(points, evaluationPoints(m.Evaluation, loss, m.Step, ended)...)
+	}
+	return points
+}
+
+// evaluationPoints returns the points of the evaluation after a step.
+func evaluationPoints(e train.Evaluation, loss tasks.LossName, step uint64, ended time.Time) (points []point) {
+	add := func(name string, value float64) {
+		points = append(points, point{name: name, step: step, value: value, time: ended})
+	}
+
+	if e.EvalLoss != nil {
+		add("eval/"+string(loss), loss.Of(*e.EvalLoss))
+	}
+	for i, ofDataset := range e.EvalLosses {
+		if ofDataset != nil {
+			add(fmt.Sprintf("eval/dataset_%d_%s", i, loss), loss.Of(*ofDataset))
 		}
-		for i, ofDataset := range m.EvalLosses {
-			if ofDataset != nil {
-				add(fmt.Sprintf("eval/dataset_%d_%s", i, loss), loss.Of(*ofDataset))
-			}
+	}
+	for i, ofFile := range e.WatchLosses {
+		if ofFile != nil {
+			add(fmt.Sprintf("eval/watch_%d_loss", i), *ofFile)
 		}
-		if m.EvalAccuracy != nil {
-			add("eval/accuracy", *m.EvalAccuracy)
-		}
+	}
+	if e.EvalAccuracy != nil {
+		add("eval/accuracy", *e.EvalAccuracy)
 	}
 	return points
 }

@@ -126,6 +126,7 @@ func TestNoiseChangesNoRoster(t *testing.T) {
 		r := rand.New(rand.NewPCG(1, 2))
 		machines := w.addMachines(3, oneDevice)
 		w.mustSubmit("a", wide, "nodes: 3\n")
+		w.awaitStep(1)
 
 		for w.cluster.end("a") == nil && sleep(w.ctx, w.pace) {
 			for _, m := range machines {

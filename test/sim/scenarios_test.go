@@ -165,8 +165,9 @@ func TestJobIsSavedEveryTenMinutesByDefault(t *testing.T) {
 	s.pace = 5 * time.Second
 
 	scenario(t, s, func(w *world) {
+		began := time.Now()
 		w.train(long, 1, "", 1)
-		sleep(w.ctx, 9*time.Minute)
+		sleep(w.ctx, 9*time.Minute-time.Since(began))
 		if w.bucket.latest("a").Step > 0 {
 			w.errorf("a checkpoint is saved after nine minutes")
 		}

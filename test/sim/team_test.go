@@ -323,7 +323,7 @@ func TestAJobWithoutMachinesIsNotCharged(t *testing.T) {
 
 		o, err := w.cluster.leading().Overview()
 		u := o.Usage["ann"]
-		isChargedFairly := u.Devices == 0 && u.Seconds >= 12 && u.Seconds <= 45
+		isChargedFairly := u.Devices == 0 && u.Seconds >= 12 && u.Seconds <= 60 // for the evaluation of step 0, and three steps
 		if err != nil || !isChargedFairly || o.Wanted[usualKind] != 4 {
 			w.errorf("the overview is %+v, %v", o, err)
 		}

@@ -41,7 +41,7 @@ func TestEachValidationDatasetHasItsLoss(t *testing.T) {
 	}
 
 	page := string(must(os.ReadFile(r.Path(r.Files.Report))))
-	if want := fmt.Sprintf("%s: %.4f after step 2", second, got); !strings.Contains(page, want) {
+	if want := fmt.Sprintf("after step 0, %.4f after step 2", got); !strings.Contains(page, want) {
 		t.Errorf("the report lacks %q", want)
 	}
 }

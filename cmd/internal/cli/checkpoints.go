@@ -116,8 +116,7 @@ func listCheckpoints(ctx context.Context, s objstore.Store, id job.ID) ([]checkp
 			Pinned: slices.Contains(pins, m.Name()),
 		}
 		if m.Eval != nil && m.Eval.Step == m.Step {
-			loss := m.Eval.Counters.MeanLoss()
-			row.Validation = &loss
+			row.Validation = m.Eval.Loss()
 		}
 		out = append(out, row)
 	}

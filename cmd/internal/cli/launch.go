@@ -108,6 +108,7 @@ func (f launchFlags) run(cmd *cobra.Command, arg string) (err error) {
 	env, v := f.env(cmd)
 	defer v.end()
 
+	env.DeferWeights = true
 	p, err := f.plan(cmd, env, arg, f.hosts)
 	if err != nil {
 		return err

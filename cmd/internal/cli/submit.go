@@ -69,6 +69,8 @@ func (f submitFlags) run(cmd *cobra.Command, arg string) error {
 
 	env, v := f.env(cmd)
 	defer v.end()
+
+	env.DeferWeights = !f.study.wanted()
 	runner := carillon.Cluster{Client: c, NoWait: !f.wait, KeepRunning: true, Scheduling: f.scheduling}
 	p, err := f.plan(cmd, env, arg, runner)
 	if err != nil {
