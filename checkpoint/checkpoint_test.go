@@ -512,7 +512,7 @@ func TestInvalidManifests(t *testing.T) {
 
 func TestInvalidHeads(t *testing.T) {
 	for _, text := range []string{
-		"", "x", "{}", `{"version":1}`, `{"version":2,"manifest":"j1/0-1/x"}`, `{"version":2,"manifest":"../manifest-00.json"}`,
+		"", "x", "{}", `{"version":1}`, `{"version":3,"manifest":"j1/0-1/x"}`, `{"version":3,"manifest":"../manifest-00.json"}`,
 	} {
 		store := &objstore.Mem{}
 		if _, err := store.CompareAndSwap(t.Context(), HeadKey(id), "", []byte(text)); err != nil {
@@ -533,7 +533,7 @@ func FuzzParse(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(b)
-	f.Add([]byte(`{"version":2,"incarnation":1,"term":2,"generation":0,"step":10,"manifest":"` + key + `","nonce":"x"}`))
+	f.Add([]byte(`{"version":3,"incarnation":1,"term":2,"generation":0,"step":10,"manifest":"` + key + `","nonce":"x"}`))
 
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if h, err := parseHead(b); err == nil && h.Version != Version {

@@ -2,59 +2,59 @@ package checkpoint
 
 import (
 	"crypto/sha256"
+	"encoding/binary"
 	"slices"
+	"sync"
 
-	"github.com/zeebo/xxh3"
-
+	"carillon/checkpoint/checksum"
 	"carillon/internal/floatbytes"
 	"carillon/internal/parallel"
 )
 
-// HashBlock is the number of float32 values (1 MiB) in each of the blocks of a state that are hashed separately.
-const HashBlock = 1 << 18
+// Checksums are the checksums of a state's parameters and of its two moments, or of the same range of all three. Nodes compare
+// states by them, because they are the same however the state is divided among cores or devices (package checksum).
+type Checksums [3]uint64
 
-// StateHash returns the hash of the parameters w and the optimizer's moments m and v. It hashes each block of
-// HashBlock values (float32, little-endian) with XXH3-128, and returns the SHA-256 of the concatenated block hashes
-// of w, m and v, in that order.
-func StateHash(w, m, v []float32) [32]byte {
-	h := NewStateHasher(w, m, v)
-	parallel.Chunks(len(w), HashBlock, h.HashRange)
-	return h.Sum()
+// ChecksumsOf returns the checksums of a range of the parameters w and the moments m and v. first is the index at which the
+// range begins. It uses all cores.
+func ChecksumsOf(w, m, v []float32, first int) (total Checksums) {
+	var mu sync.Mutex
+	parallel.Chunks(len(w), HashBlock, func(from, to int) {
+		part := ChecksumsOfBlock(w[from:to], m[from:to], v[from:to], first+from)
+
+		mu.Lock()
+		defer mu.Unlock()
+		total.Add(part)
+	})
+	return total
 }
 
-// StateHasher computes StateHash block by block, so that a block can be hashed as soon as
-// it was changed.
-type StateHasher struct {
-	vectors [3][]float32
-	blocks  int        // number of blocks in each vector
-	hashes  [][16]byte // [3 * blocks]: the block hashes of w, then m, then v
+// ChecksumsOfBlock is ChecksumsOf on one core.
+func ChecksumsOfBlock(w, m, v []float32, first int) Checksums {
+	return Checksums{checksum.Of(w, first), checksum.Of(m, first), checksum.Of(v, first)}
 }
 
-// NewStateHasher returns a hasher of three vectors of one length.
-func NewStateHasher(w, m, v []float32) *StateHasher {
-	blocks := blocksOf(len(w))
-	return &StateHasher{
-		vectors: [3][]float32{w, m, v},
-		blocks:  blocks,
-		hashes:  make([][16]byte, 3*blocks),
+// Add adds the checksums of another range.
+func (c *Checksums) Add(other Checksums) {
+	for i := range c {
+		c[i] += other[i]
 	}
 }
 
-// HashRange hashes the elements [from, to) of all three vectors. The range must be exactly one block: HashBlock
-// elements, or fewer at the end of the vectors. Blocks may be hashed concurrently.
-func (h *StateHasher) HashRange(from, to int) {
-	for k, vector := range h.vectors {
-		h.hashes[k*h.blocks+from/HashBlock] = hashBlock(vector[from:to])
+// Append appends the checksums to b: 24 bytes, little-endian.
+func (c Checksums) Append(b []byte) []byte {
+	for _, sum := range c {
+		b = binary.LittleEndian.AppendUint64(b, sum)
 	}
+	return b
 }
 
-// Sum returns the state's hash. All blocks must have been hashed.
-func (h *StateHasher) Sum() [32]byte { return sumOfBlocks(h.hashes) }
-
-func blocksOf(size int) int { return (size + HashBlock - 1) / HashBlock }
-
-func hashBlock(block []float32) [16]byte {
-	return xxh3.Hash128(floatbytes.Of(block)).Bytes()
+// ReadChecksums reads what Append has written. b must have at least 24 bytes.
+func ReadChecksums(b []byte) (c Checksums) {
+	for i := range c {
+		c[i] = binary.LittleEndian.Uint64(b[8*i:])
+	}
+	return c
 }
 
 // InitialDigest returns the digest of a job's state before the first step.
@@ -69,30 +69,7 @@ func InitialDigest(identity, base, data [32]byte, params []float32) [32]byte {
 	return [32]byte(h.Sum(nil))
 }
 
-// sumPiece is the size in bytes of the pieces into which NextDigest splits an encoded gradient, to hash them in parallel.
-const sumPiece = 1 << 20
-
-// NextDigest starts to compute the digest after a step, and returns a function that finishes it:
-//
-//	SHA-256(prevDigest || XXH3-128 of each piece of canonical || stateHash)
-//
-// canonical is the step's all-reduced gradient from allreduce.Pack. It is hashed in the background, so it must not
-// change until the returned function has returned.
-func NextDigest(prevDigest [32]byte, canonical []byte) func(stateHash [32]byte) [32]byte {
-	const hashSize = 16
-
-	pieces := make([]byte, (len(canonical)+sumPiece-1)/sumPiece*hashSize)
-	hashed := make(chan struct{})
-	go func() {
-		defer close(hashed)
-		parallel.Chunks(len(canonical), sumPiece, func(from, to int) {
-			hash := xxh3.Hash128(canonical[from:to]).Bytes()
-			copy(pieces[from/sumPiece*hashSize:], hash[:])
-		})
-	}()
-
-	return func(stateHash [32]byte) [32]byte {
-		<-hashed
-		return sha256.Sum256(slices.Concat(prevDigest[:], pieces, stateHash[:]))
-	}
+// NextDigest returns the digest after a step, given the checksums of the state that the step has produced.
+func NextDigest(previous [32]byte, state Checksums) [32]byte {
+	return sha256.Sum256(state.Append(previous[:]))
 }

@@ -4,10 +4,13 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
+	"encoding/hex"
 	"math"
 	"runtime"
 	"slices"
 	"testing"
+
+	"carillon/checkpoint/checksum"
 
 	"github.com/zeebo/xxh3"
 )
@@ -18,21 +21,21 @@ func TestHashesAreThoseOfTheFormatOnAnyCores(t *testing.T) {
 		vectors, plain := numbers(n)
 		whole := bytes.Join(plain[:], nil)
 		before := [32]byte{1, 2}
-		state := plainHash(plain)
+		hash := plainHash(plain)
+		state := hex.EncodeToString(hash[:])
 
-		var pieces []byte
-		for piece := range slices.Chunk(whole, 1<<20) {
-			hash := xxh3.Hash128(piece).Bytes()
-			pieces = append(pieces, hash[:]...)
+		chained := before[:]
+		for _, vector := range vectors {
+			chained = binary.LittleEndian.AppendUint64(chained, checksum.Of(vector, 0))
 		}
-		digest := sha256.Sum256(slices.Concat(before[:], pieces, state[:]))
+		digest := sha256.Sum256(chained)
 
 		for _, cores := range []int{1, 4} {
 			was := runtime.GOMAXPROCS(cores)
-			if got := StateHash(vectors[0], vectors[1], vectors[2]); got != state {
-				t.Errorf("%d elements on %d cores: state %x, want %x", n, cores, got, state)
+			if got := HashesOf(vectors[0], vectors[1], vectors[2]).State; got != state {
+				t.Errorf("%d elements on %d cores: state %s, want %s", n, cores, got, state)
 			}
-			if got := NextDigest(before, whole)(state); got != digest {
+			if got := NextDigest(before, ChecksumsOf(vectors[0], vectors[1], vectors[2], 0)); got != digest {
 				t.Errorf("%d elements on %d cores: digest %x, want %x", n, cores, got, digest)
 			}
 			b := EncodeState([]byte("before"), vectors[0], vectors[1], vectors[2], 5)
@@ -56,7 +59,7 @@ func numbers(n int) (vectors [3][]float32, plain [3][]byte) {
 	return vectors, plain
 }
 
-// plainHash computes StateHash without concurrency, from the vectors' bytes.
+// plainHash computes Hashes.State without concurrency, from the vectors' bytes.
 func plainHash(vectors [3][]byte) [32]byte {
 	var hashes []byte
 	for _, v := range vectors {

@@ -6,16 +6,24 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"carillon/internal/floatbytes"
 	"carillon/internal/parallel"
 )
 
+// HashBlock is the number of float32 values (1 MiB) in each of the blocks of a state that are hashed separately.
+const HashBlock = 1 << 18
+
 // Hashes identify the values of a state as the optimizer produced them. The chunks' hashes are not enough: they are
-// computed only when the state is saved, so a bit that has flipped in memory since the optimizer step would be
+// computed only when a chunk is stored, so a bit that has flipped in memory since the optimizer step would be
 // hashed as if it were right (cluster/PROTOCOL.md#a-checkpoint-has-the-hash-of-its-state).
+//
+// Each is the SHA-256, in hex, of the XXH3-128 hashes of all blocks of HashBlock values.
 type Hashes struct {
-	State   string `json:"state_hash,omitempty"`   // StateHash, in hex
+	State   string `json:"state_hash,omitempty"`   // hash of the parameters and both moments
 	Weights string `json:"weights_hash,omitempty"` // hash of the parameters alone, which are all that an export reads
 }
+
+func blocksOf(size int) int { return (size + HashBlock - 1) / HashBlock }
 
 // HashesOf returns the hashes of the parameters w and the moments m and v. If m and v are nil, only Weights is meaningful.
 func HashesOf(w, m, v []float32) Hashes {
@@ -23,7 +31,7 @@ func HashesOf(w, m, v []float32) Hashes {
 	for _, vector := range [][]float32{w, m, v} {
 		hashes := make([][16]byte, blocksOf(len(vector)))
 		parallel.Chunks(len(vector), HashBlock, func(from, to int) {
-			hashes[from/HashBlock] = hashBlock(vector[from:to])
+			hashes[from/HashBlock] = xxh3.Hash128(floatbytes.Of(vector[from:to])).Bytes()
 		})
 		blocks = append(blocks, hashes...)
 	}

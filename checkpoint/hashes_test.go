@@ -1,7 +1,6 @@
 package checkpoint
 
 import (
-	"encoding/hex"
 	"errors"
 	"slices"
 	"testing"
@@ -21,12 +20,11 @@ func TestHashesOfAStreamAreThoseOfTheVectors(t *testing.T) {
 	for _, size := range []int{1, HashBlock, HashBlock + 5} {
 		w, m, v := vectors(size)
 		stream := newStreamHasher(StateSize(size))
-		state := StateHash(w, m, v)
 		for piece := range slices.Chunk(EncodeState(nil, w, m, v, 3), 100_003) {
 			stream.Write(piece)
 		}
 
-		want := Hashes{hex.EncodeToString(state[:]), HashesOf(w, nil, nil).Weights}
+		want := Hashes{HashesOf(w, m, v).State, HashesOf(w, nil, nil).Weights}
 		if stream.hashes() != want || HashesOf(w, m, v) != want {
 			t.Errorf("%d parameters: %v and %v, want %v", size, stream.hashes(), HashesOf(w, m, v), want)
 		}

@@ -12,7 +12,7 @@ import (
 )
 
 // Version is the version of the formats of HEAD and the manifest.
-const Version = 2
+const Version = 3
 
 // Manifest lists the chunks of a checkpoint and describes it. It says nothing about the
 // leader, the nodes or the time, so any leader makes the same manifest from the same ledger

@@ -23,14 +23,14 @@ func TestStatesOfOthersAreRefused(t *testing.T) {
 }
 
 // Each element changes the hash, also at the ends of blocks.
-func TestStateHashCoversEveryElement(t *testing.T) {
+func TestTheChecksumsCoverEveryElement(t *testing.T) {
 	const n = 2*HashBlock + 5
 	vectors := [3][]float32{make([]float32, n), make([]float32, n), make([]float32, n)}
-	seen := map[[32]byte]bool{StateHash(vectors[0], vectors[1], vectors[2]): true}
+	seen := map[Checksums]bool{ChecksumsOf(vectors[0], vectors[1], vectors[2], 0): true}
 	for _, vector := range vectors {
 		for _, i := range []int{0, HashBlock - 1, HashBlock, n - 1} {
 			vector[i] = 1
-			seen[StateHash(vectors[0], vectors[1], vectors[2])] = true
+			seen[ChecksumsOf(vectors[0], vectors[1], vectors[2], 0)] = true
 			vector[i] = 0
 		}
 	}

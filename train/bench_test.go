@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"carillon/allreduce"
-	"carillon/checkpoint"
 	"carillon/engine"
 	"carillon/job"
 	"carillon/job/rng"
@@ -61,7 +60,7 @@ func BenchmarkHost(b *testing.B) {
 	}
 
 	s := State{W: make([]float32, size), M: make([]float32, size), V: make([]float32, size)}
-	hash := checkpoint.StateHash(s.W, s.M, s.V)
+	checksums := s.checksums()
 	memory := u.reserve(nil)
 
 	for b.Loop() {
@@ -83,9 +82,7 @@ func BenchmarkHost(b *testing.B) {
 		}
 
 		measure("update", size, func() error {
-			digest := checkpoint.NextDigest(s.Digest, g.canonical)
-			hash, err = u.updateState(&s, hash, g, nil)
-			s.Digest = digest(hash)
+			checksums, err = u.updateState(&s, checksums, g, nil)
 			return err
 		})
 		measure("parse", size, func() error { // Only a joiner does this.

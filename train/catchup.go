@@ -64,7 +64,7 @@ func (c *catchUp) withMembers(ctx context.Context, from []roster.Member, target 
 	if errors.Is(err, errNotKept) {
 		// Fetching the full state takes a long time, so tell the leader not to expect this node soon.
 		c.membership.fallBehind()
-		err = c.replaceState(func(into State) (State, [32]byte, error) {
+		err = c.replaceState(func(into State) (State, checkpoint.Checksums, error) {
 			return c.fetcher.fetchState(ctx, from, into)
 		})
 	}
@@ -125,15 +125,15 @@ func (c *catchUp) replay(sum *gradientSum, other job.NodeID, at proof) error {
 func (c *catchUp) restore(ctx context.Context, minStep uint64) error {
 	c.fetcher.partial = nil // The checkpoint overwrites the memory of a partly fetched state.
 
-	err := c.replaceState(func(into State) (s State, hash [32]byte, err error) {
+	err := c.replaceState(func(into State) (s State, checksums checkpoint.Checksums, err error) {
 		s, err = c.load(ctx, into, func() { c.fetcher.liveness.work.Add(1) })
 		if err != nil {
-			return s, hash, err
+			return s, checksums, err
 		}
 		if s.Step < minStep {
-			return s, hash, fmt.Errorf("it is from step %d, expected %d", s.Step, minStep)
+			return s, checksums, fmt.Errorf("it is from step %d, expected %d", s.Step, minStep)
 		}
-		return s, checkpoint.StateHash(s.W, s.M, s.V), nil
+		return s, s.checksums(), nil
 	})
 	if err != nil {
 		return fmt.Errorf("restore the newest checkpoint: %w", err)
@@ -144,21 +144,21 @@ func (c *catchUp) restore(ctx context.Context, minStep uint64) error {
 }
 
 // replaceState calls fill to build a new state in the memory of the current one. fill also returns the state's
-// hash. While it runs, and after an error, the node's state is empty (cluster/PROTOCOL.md#a-node-holds-one-state).
-func (c *catchUp) replaceState(fill func(into State) (State, [32]byte, error)) error {
+// checksums. While it runs, and after an error, the node's state is empty (cluster/PROTOCOL.md#a-node-holds-one-state).
+func (c *catchUp) replaceState(fill func(into State) (State, checkpoint.Checksums, error)) error {
 	// The metrics of the old state's last step may still be waiting to be reported. Drop them: the nodes that went
 	// on from that step have reported it already.
 	c.replica.setRecord(nil)
 
 	if old := c.replica.state; !old.isEmpty() {
-		if err := c.saving.replaceState(old.emptied(), [32]byte{}); err != nil {
+		if err := c.saving.replaceState(old.emptied(), checkpoint.Checksums{}); err != nil {
 			return err
 		}
 	}
 
-	state, hash, err := fill(c.replica.state)
+	state, checksums, err := fill(c.replica.state)
 	if err != nil {
 		return err
 	}
-	return c.saving.replaceState(state, hash)
+	return c.saving.replaceState(state, checksums)
 }

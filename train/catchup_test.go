@@ -154,6 +154,7 @@ func TestHalfCaughtUpNodeTrainsOn(t *testing.T) {
 
 func TestDamagedAnswersAreErrors(t *testing.T) {
 	state := State{W: make([]float32, size), M: make([]float32, size), V: make([]float32, size)}
+	state.W[0] = 1
 	good := encodeAnswer(proof{step: 7}, state.encodeSlice(0, size), 0)
 
 	for _, tt := range []struct {
@@ -161,9 +162,9 @@ func TestDamagedAnswersAreErrors(t *testing.T) {
 		answer []byte
 		err    string
 	}{
-		{"empty", nil, "not of version 2"},
-		{"cut short", good[:20], "not of version 2"},
-		{"other version", append([]byte{9}, good[1:]...), "not of version 2"},
+		{"empty", nil, "not of version 3"},
+		{"cut short", good[:20], "not of version 3"},
+		{"other version", append([]byte{9}, good[1:]...), "not of version 3"},
 		{"too much data", append(bytes.Clone(good), 1), "a slice of 1000 elements has 12009 bytes"},
 		{"another state", good, "the state of step 7 is damaged"},
 	} {
@@ -221,14 +222,14 @@ func catchUpAlone(t *testing.T) *catchUp {
 }
 
 func TestFetchedStateMustHaveTheDigestOfTheHandshake(t *testing.T) {
-	state, hash := stateAt(7)
+	state, checksums := stateAt(7)
 	peers := []roster.Member{{ID: "n2"}}
 
 	c := catchUpAlone(t)
 	if err := c.withMembers(t.Context(), peers, handshake{Step: 7, Digest: state.hexDigest()}); err != nil {
 		t.Fatal(err)
 	}
-	if got := c.replica.current(); got.hash != hash || got.state.Step != 7 {
+	if got := c.replica.current(); got.checksums != checksums || got.state.Step != 7 {
 		t.Errorf("the node has %+v, want %+v", got.state, state)
 	}
 

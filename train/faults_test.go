@@ -78,8 +78,8 @@ func TestFetchedStateProvesItself(t *testing.T) {
 
 		into := m[1].trainer.replica.state.emptied()
 		_, _, err := m[1].trainer.catchUp.fetcher.fetchState(t.Context(), s.roster(roster.Forced, m[0]).Members, into)
-		if err == nil || !strings.Contains(err.Error(), "is damaged: its hash is") {
-			t.Errorf("got %v, want an error about the state's hash", err)
+		if err == nil || !strings.Contains(err.Error(), "is damaged: its checksums are") {
+			t.Errorf("got %v, want an error about the state's checksums", err)
 		}
 	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"carillon/checkpoint"
 	"carillon/train/roster"
 )
 
@@ -33,16 +34,16 @@ type fetcher struct {
 // proof identifies a state, so that a node can verify the copy that it has fetched or computed.
 type proof struct {
 	step      uint64
-	digest    [32]byte // State.Digest
-	stateHash [32]byte // hash of the weights and the optimizer's moments
+	digest    [32]byte             // State.Digest
+	checksums checkpoint.Checksums // those of the weights and the optimizer's moments
 }
 
 // The answer to a request for a gradient sum or a slice of the state consists of the version (1 byte), the step
-// (8), the digest and the state hash after that step (32 each), the total size (8), and the data. An answer
+// (8), the digest (32) and the state's checksums (24) after that step, the total size (8), and the data. An answer
 // without data means that the peer cannot serve the request now.
 const (
-	answerVersion = 2
-	answerHeader  = 1 + 8 + 32 + 32 + 8
+	answerVersion = 3
+	answerHeader  = 1 + 8 + 32 + 24 + 8
 )
 
 // dataAnswer is a decoded answer to a request for a gradient sum or a slice of the state.
@@ -64,7 +65,7 @@ func encodeAnswer(at proof, data []byte, off int64) []byte {
 	b = append(b, answerVersion)
 	b = binary.LittleEndian.AppendUint64(b, at.step)
 	b = append(b, at.digest[:]...)
-	b = append(b, at.stateHash[:]...)
+	b = at.checksums.Append(b)
 	b = binary.LittleEndian.AppendUint64(b, uint64(len(data)))
 
 	return append(b, chunk...)
@@ -96,9 +97,9 @@ func (f *fetcher) request(ctx context.Context, peer roster.Member, verb string, 
 		at: proof{
 			step:      binary.LittleEndian.Uint64(b[1:]),
 			digest:    [32]byte(b[9:]),
-			stateHash: [32]byte(b[41:]),
+			checksums: checkpoint.ReadChecksums(b[41:]),
 		},
-		total: int64(binary.LittleEndian.Uint64(b[73:])),
+		total: int64(binary.LittleEndian.Uint64(b[65:])),
 		data:  b[answerHeader:],
 	}
 

@@ -36,9 +36,9 @@ type replica struct {
 // change only while the stateServer is paused.
 type snapshot struct {
 	state     State
-	hash      [32]byte        // checkpoint.StateHash of state
-	evaluated uint64          // last step whose evaluation is done, and need not be repeated for any member
-	lastEval  checkpoint.Eval // the last evaluation that this node knows
+	checksums checkpoint.Checksums // those of state
+	evaluated uint64               // last step whose evaluation is done, and need not be repeated for any member
+	lastEval  checkpoint.Eval      // the last evaluation that this node knows
 }
 
 // newReplica returns a replica that holds cfg.Start.
@@ -53,11 +53,11 @@ func newReplica(cfg Config, u *updater, server *stateServer, changes *signal) *r
 		data:      cfg.Data,
 	}
 
-	var hash [32]byte
+	var checksums checkpoint.Checksums
 	if s := cfg.Start; !s.isEmpty() {
-		hash = checkpoint.StateHash(s.W, s.M, s.V)
+		checksums = s.checksums()
 	}
-	r.replace(cfg.Start, hash)
+	r.replace(cfg.Start, checksums)
 
 	return r
 }
@@ -72,13 +72,13 @@ func (r *replica) current() snapshot {
 // step returns the number of steps that are done.
 func (r *replica) step() uint64 { return r.current().state.Step }
 
-// replace makes s the state. hash is its checkpoint.StateHash.
-func (r *replica) replace(s State, hash [32]byte) {
+// replace makes s the state.
+func (r *replica) replace(s State, checksums checkpoint.Checksums) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	r.state = s
-	r.hash = hash
+	r.checksums = checksums
 	r.onDevice = [32]byte{}
 
 	r.evaluated = s.Step
@@ -89,7 +89,7 @@ func (r *replica) replace(s State, hash [32]byte) {
 		r.lastEval = *s.Eval
 	}
 
-	r.server.publish(s, hash, nil)
+	r.server.publish(s, checksums, nil)
 	r.changes.wake()
 }
 
@@ -101,7 +101,7 @@ func (r *replica) uploaded(w []float32) {
 
 	r.state.W = w
 	r.onDevice = r.state.Digest
-	r.server.publish(r.state, r.hash, nil)
+	r.server.publish(r.state, r.checksums, nil)
 }
 
 // setEvaluation records the evaluation of the state.
@@ -188,13 +188,11 @@ func (r *replica) optimizerStep(g *gradientSum, devices *engine.Update) (Record,
 		},
 	}
 
-	// NextDigest hashes the sum in the background, while updateState changes the weights.
-	finishDigest := checkpoint.NextDigest(s.Digest, g.canonical)
-	stateHash, err := r.updater.updateState(s, r.hash, g, devices)
-	digest := finishDigest(stateHash) // This waits for the hashing, so it is called after an error too.
+	checksums, err := r.updater.updateState(s, r.checksums, g, devices)
 	if err != nil {
 		return Record{}, err
 	}
+	digest := checkpoint.NextDigest(s.Digest, checksums)
 	rec.Digest = hex.EncodeToString(digest[:])
 
 	// Take the lock only now. The update above takes seconds for a large model, and holding r.mu for that long
@@ -207,9 +205,9 @@ func (r *replica) optimizerStep(g *gradientSum, devices *engine.Update) (Record,
 	}
 	s.Step = rec.Step
 	s.Digest = digest
-	r.hash = stateHash
+	r.checksums = checksums
 
-	r.server.publish(*s, stateHash, g.canonical)
+	r.server.publish(*s, checksums, g.canonical)
 	r.changes.wake()
 	return rec, nil
 }

@@ -1,7 +1,6 @@
 package train
 
 import (
-	"encoding/hex"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -274,8 +273,9 @@ func (s *saving) save(rank, size int, needed bool) error {
 	}
 	state.EvalDue = state.Eval == nil && s.isEvaluationStep(state.Step)
 
+	// The checksums are compared last, so that they vouch for the values that were hashed.
 	state.Hashes = checkpoint.HashesOf(state.W, state.M, state.V)
-	if state.Hashes.State != hex.EncodeToString(now.hash[:]) {
+	if state.checksums() != now.checksums {
 		return badMemory(state.Step)
 	}
 
@@ -315,10 +315,10 @@ func (s *saving) changeState(change func() error) error {
 }
 
 // replaceState gives the replica a different state, which may be from an earlier step.
-func (s *saving) replaceState(state State, hash [32]byte) error {
+func (s *saving) replaceState(state State, checksums checkpoint.Checksums) error {
 	return s.changeState(func() error {
 		s.mark(func(m *saveMarks) { m.savedLocally = min(m.savedLocally, state.Step) })
-		s.replica.replace(state, hash)
+		s.replica.replace(state, checksums)
 		return nil
 	})
 }

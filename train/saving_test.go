@@ -31,9 +31,9 @@ func (*recorder) Stepped(Record) {}
 func (*recorder) Changed()       {}
 
 // stateAt returns a state of two parameters that depend on the step, and its hash.
-func stateAt(step uint64) (State, [32]byte) {
+func stateAt(step uint64) (State, checkpoint.Checksums) {
 	s := State{Step: step, W: []float32{float32(step), 1}, M: []float32{2, 3}, V: []float32{4, 5}, Digest: [32]byte{1, byte(step)}}
-	return s, checkpoint.StateHash(s.W, s.M, s.V)
+	return s, s.checksums()
 }
 
 // savingAlone returns the saving component of a ten-step job that saves every fourth step.

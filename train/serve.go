@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"carillon/checkpoint"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -61,12 +62,12 @@ type finishedSum struct {
 
 // publish sets the state to serve. sum is the encoded gradient sum of the step that produced the state, or nil if
 // there is no new sum to keep.
-func (s *stateServer) publish(state State, hash [32]byte, sum []byte) {
+func (s *stateServer) publish(state State, checksums checkpoint.Checksums, sum []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	s.state = state
-	s.proof = proof{step: state.Step, digest: state.Digest, stateHash: hash}
+	s.proof = proof{step: state.Step, digest: state.Digest, checksums: checksums}
 	if sum == nil {
 		return
 	}

@@ -182,7 +182,7 @@ func (p *partialState) endStep(result proof, updated bool) {
 
 // fetchState fetches the state of the given members, which may continue training, and returns it with its hash.
 // It reuses the memory of dst, which must be an empty state. After an error, the next call resumes the transfer.
-func (f *fetcher) fetchState(ctx context.Context, from []roster.Member, dst State) (_ State, hash [32]byte, _ error) {
+func (f *fetcher) fetchState(ctx context.Context, from []roster.Member, dst State) (_ State, checksums checkpoint.Checksums, _ error) {
 	if f.partial == nil {
 		f.partial = newPartialState(dst, f.sliceSize)
 	}
@@ -190,15 +190,15 @@ func (f *fetcher) fetchState(ctx context.Context, from []roster.Member, dst Stat
 	defer f.activity.Begin("fetching the state", int64(p.arrived), int64(len(p.steps)))()
 
 	if err := f.complete(ctx, from, p); err != nil {
-		return State{}, hash, err
+		return State{}, checksums, err
 	}
 
 	f.partial = nil // If the state turns out to be damaged, all of it is fetched again.
-	hash = checkpoint.StateHash(p.W, p.M, p.V)
-	if hash != p.proof.stateHash {
-		return State{}, hash, fmt.Errorf(
-			"the state of step %d is damaged: its hash is %.8x, expected %.8x; one of the machines has bad memory",
-			p.Step, hash, p.proof.stateHash)
+	checksums = p.checksums()
+	if checksums != p.proof.checksums {
+		return State{}, checksums, fmt.Errorf(
+			"the state of step %d is damaged: its checksums are %x, expected %x; one of the machines has bad memory",
+			p.Step, checksums, p.proof.checksums)
 	}
 
 	p.Digest = p.proof.digest
@@ -206,7 +206,7 @@ func (f *fetcher) fetchState(ctx context.Context, from []roster.Member, dst Stat
 	// The result of the state's evaluation is not transferred, and the nodes that know it may die. Treat any
 	// evaluation of this step as not yet done.
 	p.EvalDue = true
-	return p.State, hash, nil
+	return p.State, checksums, nil
 }
 
 // complete fetches slices, and the sums of the steps that the members run meanwhile, until p is complete. It sets

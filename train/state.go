@@ -26,6 +26,13 @@ type State struct {
 // be fetched or restored before it is used (cluster/PROTOCOL.md#a-node-holds-one-state).
 func (s State) emptied() State { return State{W: s.W, M: s.M, V: s.V} }
 
+func (s State) checksums() checkpoint.Checksums { return checkpoint.ChecksumsOf(s.W, s.M, s.V, 0) }
+
+// checksumsOfBlock returns the checksums of the elements [from, to).
+func (s *State) checksumsOfBlock(from, to int) checkpoint.Checksums {
+	return checkpoint.ChecksumsOfBlock(s.W[from:to], s.M[from:to], s.V[from:to], from)
+}
+
 func (s State) isEmpty() bool { return s.Digest == [32]byte{} }
 
 // hexDigest returns the digest in hex, or "" for an empty state.

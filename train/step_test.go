@@ -11,38 +11,39 @@ import (
 	"carillon/checkpoint"
 )
 
-// The hashes are those of the state before and after, and each element is updated once, on any number of
+// The checksums are those of the state before and after, and each element is updated once, on any number of
 // cores.
-func TestUpdateAndHash(t *testing.T) {
-	for _, size := range []int{0, 5, 2*checkpoint.HashBlock + 5} {
+func TestUpdateAndCheck(t *testing.T) {
+	for _, size := range []int{0, 5, 2*updateBlock + 5} {
 		for _, cores := range []int{1, 4} {
 			t.Run(fmt.Sprintf("%d parameters on %d cores", size, cores), func(t *testing.T) {
 				defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(cores))
 
 				s := State{W: make([]float32, size), M: make([]float32, size), V: make([]float32, size)}
-				before := checkpoint.StateHash(s.W, s.M, s.V)
-				old := checkpoint.NewStateHasher(s.W, s.M, s.V)
-				h := checkpoint.NewStateHasher(s.W, s.M, s.V)
+				for i := range size {
+					s.V[i] = 1
+				}
+				old := s.checksums()
 
-				change := updateAndHash(old, h, size)
+				var before, after checkpoint.Checksums
+				change := updateAndCheck(&s, &before, &after)
 				for _, r := range [][2]int{{0, size / 3}, {size / 3, size/3 + size/100}, {size/3 + size/100, size}} {
 					change(r[0], r[1], func(from, to int) {
 						for i := from; i < to; i++ {
 							s.W[i] += float32(i)
 							s.M[i]++
-							s.V[i] += 2
+							s.V[i]++
 						}
 					})
 				}
-				hash := h.Sum()
 
 				for i := range size {
 					if s.W[i] != float32(i) || s.M[i] != 1 || s.V[i] != 2 {
 						t.Fatalf("element %d is %v, %v, %v; want one update", i, s.W[i], s.M[i], s.V[i])
 					}
 				}
-				if want := checkpoint.StateHash(s.W, s.M, s.V); hash != want || old.Sum() != before {
-					t.Errorf("hashes %x and %x, want %x and %x", old.Sum(), hash, before, want)
+				if want := s.checksums(); before != old || after != want {
+					t.Errorf("checksums %x and %x, want %x and %x", before, after, old, want)
 				}
 			})
 		}

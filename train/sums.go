@@ -7,6 +7,7 @@ import (
 	"math"
 	"runtime"
 	"slices"
+	"sync"
 
 	"carillon/allreduce"
 	"carillon/checkpoint"
@@ -207,41 +208,39 @@ func (u *updater) apply(s *State, g *gradientSum, devices *engine.Update, update
 	}
 }
 
-// updateState applies a gradient sum to s, and returns the new hash of its vectors. It fails if their old values do
-// not match oldHash, which means that a bit has flipped in memory (cluster/PROTOCOL.md#a-node-checks-its-own-state).
-func (u *updater) updateState(s *State, oldHash [32]byte, g *gradientSum, devices *engine.Update) ([32]byte, error) {
-	old := checkpoint.NewStateHasher(s.W, s.M, s.V)
-	next := checkpoint.NewStateHasher(s.W, s.M, s.V)
-	u.apply(s, g, devices, updateAndHash(old, next, len(s.W)))
+// updateState applies a gradient sum to s, and returns the new checksums of its vectors. It fails if their old values do
+// not have the checksums old, which means that a bit has flipped in memory (cluster/PROTOCOL.md#a-node-checks-its-own-state).
+func (u *updater) updateState(s *State, old checkpoint.Checksums, g *gradientSum, devices *engine.Update) (checkpoint.Checksums, error) {
+	var before, after checkpoint.Checksums
+	u.apply(s, g, devices, updateAndCheck(s, &before, &after))
 
-	if old.Sum() != oldHash {
-		return [32]byte{}, badMemory(s.Step)
+	if before != old {
+		return after, badMemory(s.Step)
 	}
-	return next.Sum(), nil
+	return after, nil
 }
 
-// updateAndHash returns a function that updates a range on all cores, and hashes each block before and after its
-// update. A block is hashed while it is still in the cache, so a large state is read from memory only once. size
-// is the length of the vectors. The ranges must be passed in order.
-func updateAndHash(old, next *checkpoint.StateHasher, size int) rangeUpdater {
-	const block = checkpoint.HashBlock
+// updateBlock is the number of parameters whose weights and moments stay in a core's cache while it checks and updates them.
+const updateBlock = 1 << 15
 
-	return func(from, to int, update func(from, to int)) {
-		first := from / block
-		end := (to + block - 1) / block
+// updateAndCheck returns a function that updates a range of s on all cores, and adds the range's checksums before and after the
+// update to the given totals. It works block by block, so that a large state is read from memory only once.
+func updateAndCheck(s *State, before, after *checkpoint.Checksums) rangeUpdater {
+	var mu sync.Mutex // guards the totals
 
-		parallel.Chunks(end-first, 1, func(i, _ int) {
-			blockFrom := (first + i) * block
-			blockTo := min(blockFrom+block, size)
+	return func(first, end int, update func(from, to int)) {
+		parallel.Chunks(end-first, updateBlock, func(from, to int) {
+			from += first
+			to += first
 
-			// If a block spans several ranges, the first one hashes its old values, and the last one its new values.
-			if blockFrom >= from {
-				old.HashRange(blockFrom, blockTo)
-			}
-			update(max(from, blockFrom), min(to, blockTo))
-			if blockTo <= to {
-				next.HashRange(blockFrom, blockTo)
-			}
+			old := s.checksumsOfBlock(from, to)
+			update(from, to)
+			updated := s.checksumsOfBlock(from, to)
+
+			mu.Lock()
+			defer mu.Unlock()
+			before.Add(old)
+			after.Add(updated)
 		})
 	}
 }

@@ -480,7 +480,7 @@ func (s *system) join() {
 type outcome struct {
 	step   uint64
 	digest [32]byte
-	state  [32]byte
+	state  checkpoint.Checksums
 }
 
 // checkOutcome waits for the end. Then all living nodes must have the outcome want, and
@@ -515,7 +515,7 @@ func (s *system) checkOutcome(want outcome) {
 
 func (m *member) outcome() outcome {
 	st := &m.trainer.replica.state
-	return outcome{st.Step, st.Digest, checkpoint.StateHash(st.W, st.M, st.V)}
+	return outcome{st.Step, st.Digest, checkpoint.ChecksumsOf(st.W, st.M, st.V, 0)}
 }
 
 // oneNodeOutcome is the outcome of the same job on one node, without faults.

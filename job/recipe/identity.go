@@ -18,7 +18,7 @@ import (
 )
 
 // IdentityFormat is hashed into every identity. Raise it when the hashed fields or a job's arithmetic change.
-const IdentityFormat = 13
+const IdentityFormat = 14
 
 // IsInIdentity reports whether a key of a recipe can change the trained weights.
 func IsInIdentity(name string) bool {

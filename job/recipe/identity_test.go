@@ -29,7 +29,7 @@ func whole(t *testing.T) job.Spec {
 func TestIdentityStaysTheSame(t *testing.T) {
 	s := whole(t)
 	id := Identity(s, [32]byte{1}, [32]byte{2})
-	const want = "92c1e7b21b1450c61bf3850ef0d597e05d2025bd8b2a68dcc9d338b91dfdf6ce"
+	const want = "3fbdd1f8139273f988710fa4258f931ea8b80c5ebf76df59a6f09acbf1e9d1d1"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}

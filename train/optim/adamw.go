@@ -30,6 +30,8 @@ type ParamGroup struct {
 //	m <- β1·m + (1-β1)·g
 //	v <- β2·v + (1-β2)·g²
 //	w <- w - lr/(1-β1ᵗ) · m / (√v/√(1-β2ᵗ) + ε)
+//
+// Unlike in PyTorch, a new w, m or v whose magnitude is below Tiny becomes zero.
 type AdamW struct {
 	Beta1, Beta2 float64
 	Epsilon      float64
@@ -156,11 +158,24 @@ func (c *constants) apply(w, g, m, v []float32, from, to int) {
 
 	for i := range w {
 		x := float32(g[i] * c.clip)
-		mi := float32(c.b1*m[i]) + float32(c.c1*x)
-		vi := float32(c.b2*v[i]) + float32(c.c2*float32(x*x))
+		mi := flush(float32(c.b1*m[i]) + float32(c.c1*x))
+		vi := flush(float32(c.b2*v[i]) + float32(c.c2*float32(x*x)))
 		m[i] = mi
 		v[i] = vi
 		root := float32(math.Sqrt(float64(vi)))
-		w[i] = float32(w[i]*c.keep) - float32(c.step*float32(mi/(float32(root/c.root)+c.eps)))
+		w[i] = flush(float32(w[i]*c.keep) - float32(c.step*float32(mi/(float32(root/c.root)+c.eps))))
 	}
+}
+
+// Tiny is the magnitude below which an updated weight or moment becomes zero.
+//
+// The first moment of an unused embedding row would otherwise become denormal after about 700 steps. Processors compute slowly with
+// denormals, and some devices take them for zero. Tiny is so far above them that a denormal intermediate result changes no bit.
+const Tiny = 0x1p-100
+
+func flush(x float32) float32 {
+	if -Tiny < x && x < Tiny {
+		return 0
+	}
+	return x
 }

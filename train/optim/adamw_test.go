@@ -120,7 +120,7 @@ func testAdamW(n int) AdamW {
 // the same one. They would not if Go fused a product with a sum.
 func TestAdamWGivesTheSameBitsOnAllMachines(t *testing.T) {
 	const n = 3*parallelSize + 100
-	const want = "baaf355d03ee605abd8cfa6d08f8bdcc9fc8a875efcda8703026c8d79c9cb8b5"
+	const want = "688f38041d06fb114694ad6cbff04fd929ae88ffb6a263b27363241bf89c998b"
 	a := testAdamW(n)
 	for name, update := range map[string]func(s vectors, updates uint64){
 		"all": func(s vectors, updates uint64) {
@@ -251,4 +251,25 @@ const parallelSize = 1 << 15
 func (a *AdamW) UpdateAll(w, g, m, v []float32, updates uint64, lr, clip float64) {
 	update := a.Updater(w, m, v, updates, lr, clip)
 	parallel.Chunks(len(w), parallelSize, func(from, to int) { update(from, g[from:to]) })
+}
+
+// An embedding row whose token does not occur again has no gradient, so its moments decay in each step.
+func TestMomentsNeverBecomeDenormal(t *testing.T) {
+	const size = 11 // Vector instructions update eight elements, and the plain loop the rest.
+	a := AdamW{Beta1: 0.9, Beta2: 0.95, Epsilon: 1e-8}
+	w, m, v := slices.Repeat([]float32{0.02}, size), make([]float32, size), make([]float32, size)
+	a.Updater(w, m, v, 0, 5e-5, 1)(0, slices.Repeat([]float32{-1e-4}, size))
+
+	for step := uint64(1); step <= 2000; step++ {
+		a.Updater(w, m, v, step, 5e-5, 1)(0, make([]float32, size))
+		for _, x := range slices.Concat(m, v) {
+			if math.Float32bits(x) != 0 && math.Abs(float64(x)) < Tiny {
+				t.Fatalf("step %d has left a moment of %g", step, x)
+			}
+		}
+	}
+
+	if m[0] != 0 || v[size-1] != 0 {
+		t.Errorf("the moments are %g and %g, want 0", m[0], v[size-1])
+	}
 }

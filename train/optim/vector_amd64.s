@@ -1,6 +1,18 @@
 #include "go_asm.h"
 #include "textflag.h"
 
+DATA magnitude<>(SB)/4, $0x7fffffff
+GLOBL magnitude<>(SB), RODATA, $4
+
+DATA tiny<>(SB)/4, $0x0d800000
+GLOBL tiny<>(SB), RODATA, $4
+
+// FLUSH sets the elements of X to zero whose magnitude is less than Tiny.
+#define FLUSH(X) \
+	VANDPS Y13, X, Y15       \
+	VCMPPS $5, Y14, Y15, Y15 \
+	VANDPS Y15, X, X
+
 // func applyAVX(w, grad, m, v *float32, n int, c *constants)
 TEXT ·applyAVX(SB), NOSPLIT, $0-48
 	MOVQ         w+0(FP), DI
@@ -18,6 +30,8 @@ TEXT ·applyAVX(SB), NOSPLIT, $0-48
 	VBROADCASTSS constants_step(AX), Y6
 	VBROADCASTSS constants_root(AX), Y7
 	VBROADCASTSS constants_eps(AX), Y8
+	VBROADCASTSS magnitude<>(SB), Y13
+	VBROADCASTSS tiny<>(SB), Y14
 
 eight:
 	PREFETCHT1 2048(DI) // The processor's own prefetching stops at the end of a page.
@@ -28,11 +42,13 @@ eight:
 	VMULPS  (R8), Y2, Y10
 	VMULPS  Y3, Y9, Y11
 	VADDPS  Y11, Y10, Y10  // m = b1*m + c1*x
+	FLUSH(Y10)
 	VMOVUPS Y10, (R8)
 	VMULPS  Y9, Y9, Y9
 	VMULPS  Y5, Y9, Y9
 	VMULPS  (R9), Y4, Y11
 	VADDPS  Y9, Y11, Y11   // v = b2*v + c2*x*x
+	FLUSH(Y11)
 	VMOVUPS Y11, (R9)
 	VSQRTPS Y11, Y11
 	VDIVPS  Y7, Y11, Y11   // sqrt(v) / root
@@ -41,6 +57,7 @@ eight:
 	VMULPS  Y6, Y10, Y10
 	VMULPS  (DI), Y1, Y12
 	VSUBPS  Y10, Y12, Y12  // w = w*keep - step*...
+	FLUSH(Y12)
 	VMOVUPS Y12, (DI)
 	ADDQ    $32, SI
 	ADDQ    $32, DI
