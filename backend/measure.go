@@ -50,6 +50,34 @@ func MeasureCopies(device *Backend, size int) (up, down float64, err error) {
 	return float64(size) / upTime.Seconds(), float64(size) / downTime.Seconds(), err
 }
 
+// MeasurePeerCopies times copies of size bytes from one device to another, and returns their bytes per second.
+func MeasurePeerCopies(from, to *Backend, size int) (float64, error) {
+	source, err := from.compute.BufferFromFlatData(0, make([]float32, size/4), shapes.Make(dtypes.Float32, size/4))
+	if err != nil {
+		return 0, err
+	}
+
+	programs := NewPrograms(to.compute)
+	defer programs.Close()
+
+	took, err := MedianTime(5, func() error {
+		copied, err := to.Offload().CopyFrom(source)
+		if err != nil {
+			return err
+		}
+
+		// The copy is asynchronous. A program that reads it has to wait for its end.
+		first, err := programs.Run("first", []compute.Buffer{copied}, func(_ *graph.Graph, in []*graph.Node) []*graph.Node {
+			return []*graph.Node{graph.Slice(in[0], graph.AxisElem(0))}
+		})
+		if err == nil {
+			_, err = Download[float32](first[0])
+		}
+		return errors.Join(err, Free(append(first, copied)...))
+	})
+	return float64(size) / took.Seconds(), errors.Join(err, source.Finalize())
+}
+
 // MeasureWaits returns how long the host waits for a program that computes nothing, and for the download of one number.
 func MeasureWaits(device *Backend) (program, download time.Duration, err error) {
 	programs := NewPrograms(device.compute)

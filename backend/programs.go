@@ -3,7 +3,6 @@ package backend
 import (
 	"errors"
 	"fmt"
-	"sync"
 
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/shapes"
@@ -14,13 +13,19 @@ import (
 type Programs struct {
 	be compute.Backend
 
-	mu       sync.Mutex
+	// mu guards compiled. It is a channel, so that virtual time (package testing/synctest) advances while a goroutine waits for it.
+	mu       chan struct{}
 	compiled map[string]*Graph
 }
 
 // NewPrograms returns an empty set of programs for a backend.
 func NewPrograms(be compute.Backend) *Programs {
-	return &Programs{be: be, compiled: map[string]*Graph{}}
+	return &Programs{be: be, mu: make(chan struct{}, 1), compiled: map[string]*Graph{}}
+}
+
+func (p *Programs) lock() (unlock func()) {
+	p.mu <- struct{}{}
+	return func() { <-p.mu }
 }
 
 // Run executes the graph that build defines on the inputs, and returns its outputs, which the caller must free.
@@ -37,8 +42,8 @@ func (p *Programs) graph(name string, inputs []compute.Buffer, build func(*Graph
 	all := ShapesOf(inputs)
 	key := fmt.Sprint(name, all)
 
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	defer p.lock()()
+
 	if g, ok := p.compiled[key]; ok {
 		return g, nil
 	}
@@ -58,8 +63,8 @@ func (p *Programs) graph(name string, inputs []compute.Buffer, build func(*Graph
 
 // Close frees the compiled programs.
 func (p *Programs) Close() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	defer p.lock()()
+
 	for _, g := range p.compiled {
 		g.Finalize()
 	}

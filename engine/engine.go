@@ -35,9 +35,10 @@ var (
 	errInterrupted = errors.New("interrupted")
 )
 
-// IsTransient reports whether the work can be repeated after an error: its context has ended, or one of several devices has failed.
+// IsTransient reports whether the work can be repeated after an error: its context has ended, one of several devices has failed, or
+// a copy between two of them.
 func IsTransient(err error) bool {
-	return errors.Is(err, errInterrupted) || errors.Is(err, errDeviceLost)
+	return errors.Is(err, errInterrupted) || errors.Is(err, errDeviceLost) || errors.Is(err, ErrBadCopy)
 }
 
 // Config is what an Engine needs besides the model. All fields are required.
@@ -141,7 +142,7 @@ func (e *Engine) onEachDevice(devices []*device, work func(i int, d *device) err
 	}
 	calls.Wait()
 
-	return worst(errs...)
+	return Worst(errs...)
 }
 
 // schedule runs len(placement) tasks. placement[i] is the device of task i, or nil if any device will do. Each
@@ -156,7 +157,7 @@ func (e *Engine) schedule(ctx context.Context, placement []*device, run func(tas
 		mu.Lock()
 		defer mu.Unlock()
 
-		failure = worst(failure, err)
+		failure = Worst(failure, err)
 		if failure != nil || ctx.Err() != nil {
 			return -1
 		}
@@ -207,8 +208,8 @@ func interruption(ctx context.Context) error {
 	return fmt.Errorf("%w: %w", errInterrupted, context.Cause(ctx))
 }
 
-// worst returns the error that matters most: wrong results, then any that ends the node, then any other.
-func worst(errs ...error) error {
+// Worst returns the error that matters most: wrong results, then any that ends the node, then any other.
+func Worst(errs ...error) error {
 	for _, err := range errs {
 		if errors.Is(err, ErrWrongResults) {
 			return err

@@ -111,16 +111,20 @@ type Device interface {
 
 	// Quantize quantizes, sums and frees the gradients that Pass.BackwardOnDevice has left on the device. The
 	// result equals that of q.SumLanes. A gradient that was offloaded to host memory is not in the sum, but is
-	// passed to onHost. The caller must call the returned Download exactly once.
-	Quantize(q allreduce.Quantizer, exps []byte, onHost func(allreduce.Lane)) (Download, error)
+	// passed to onHost. The caller must download or close the result.
+	Quantize(q allreduce.Quantizer, exps []byte, onHost func(allreduce.Lane)) (Sum, error)
 	// Unload frees the device's copy of the trainable parameters. Later passes upload them again on demand. No
 	// pass may be open during the call.
 	Unload() error
 }
 
-// Download copies the result of Device.Quantize to the host. The copy is valid until release is called. The device
-// may compute during the download.
-type Download func() (sum allreduce.DeviceSum, release func(), err error)
+// Sum is the sum of the quantized gradients of a device's lanes, on that device.
+type Sum interface {
+	// Download moves the sum to the host, where it is valid until release is called. The device may compute meanwhile.
+	Download() (sum allreduce.DeviceSum, release func(), err error)
+	// Close frees the sum.
+	Close() error
+}
 
 // Pass is the forward and backward pass of a batch.
 type Pass interface {

@@ -281,44 +281,21 @@ func (s *Step) Quantize(bucket int, sum []int32, exps []byte) (finish func() err
 // quantizeOnDevices implements Quantize in two phases. First, each device quantizes and sums the gradients of its
 // own lanes. Later, finish downloads these partial sums and adds them up.
 func (s *Step) quantizeOnDevices(sum []int32, exps []byte) (finish func() error, err error) {
-	e := s.engine
-	q := e.cfg.Quantizer
-
-	var devices []*device
-	for _, l := range s.nonEmpty() {
-		if !slices.Contains(devices, l.device) {
-			devices = append(devices, l.device)
-		}
+	group := s.engine.Group()
+	partial, err := s.QuantizeOn(group, sum, exps)
+	if err != nil {
+		return nil, err
 	}
 
-	// Gradients that were offloaded to the host are quantized there, and accumulate directly in sum.
-	var mu sync.Mutex // guards offloaded, and the memory of sum
-	var offloaded allreduce.DeviceSum
-	onHost := func(gradient allreduce.Lane) {
-		mu.Lock()
-		defer mu.Unlock()
+	return func() error {
+		sums := make([]allreduce.DeviceSum, len(group.devices))
+		releases := make([]func(), len(group.devices))
 
-		if offloaded.Int32 == nil {
-			offloaded.Int32 = sum
-			q.SumLanes(sum, exps, gradient)
-		} else {
-			q.AddLanes(sum, exps, gradient)
-		}
-	}
-
-	downloads := make([]Download, len(devices))
-	quantizeErr := e.onEachDevice(devices, func(i int, d *device) (err error) {
-		downloads[i], err = d.Quantize(q, exps, onHost)
-		return err
-	})
-
-	finish = func() error {
-		sums := make([]allreduce.DeviceSum, len(devices))
-		releases := make([]func(), len(devices))
-		err := e.onEachDevice(devices, func(i int, _ *device) (err error) {
+		// Even if a device has failed meanwhile, the others must free their sums.
+		err := s.engine.onEachDevice(group.devices, func(i int, _ *device) (err error) {
 			releases[i] = func() {}
-			if downloads[i] != nil {
-				sums[i], releases[i], err = downloads[i]()
+			if partial.OnDevice[i] != nil {
+				sums[i], releases[i], err = partial.OnDevice[i].Download()
 			}
 			return err
 		})
@@ -326,19 +303,67 @@ func (s *Step) quantizeOnDevices(sum []int32, exps []byte) (finish func() error,
 			return fmt.Errorf("download the gradient: %w", err)
 		}
 
-		allreduce.SumDevices(sum, append(sums, offloaded)...)
+		allreduce.SumDevices(sum, append(sums, allreduce.DeviceSum{Int32: partial.OnHost})...)
 		for _, release := range releases {
 			release()
 		}
 		return nil
+	}, nil
+}
+
+// PartialSums are sums of quantized gradients that add up to the sum of a node's lanes.
+type PartialSums struct {
+	OnDevice []Sum   // for each device of a Group; nil if the device has no lane
+	OnHost   []int32 // the sum of the gradients that were offloaded to the host, or nil
+}
+
+// Close frees the sums on the devices. It ignores errors, because a broken device fails again in its next call.
+func (p PartialSums) Close() {
+	for _, sum := range p.OnDevice {
+		if sum != nil {
+			_ = sum.Close()
+		}
+	}
+}
+
+// QuantizeOn is like Quantize, but leaves the sum of each device's lanes on that device. It requires Model.QuantizesOnDevice.
+// memory has the bucket's size, and becomes OnHost if that is needed.
+func (s *Step) QuantizeOn(g Group, memory []int32, exps []byte) (PartialSums, error) {
+	q := s.engine.cfg.Quantizer
+	lanes := s.nonEmpty()
+	partial := PartialSums{OnDevice: make([]Sum, len(g.devices))}
+
+	if slices.ContainsFunc(lanes, func(l *lane) bool { return !slices.Contains(g.devices, l.device) }) {
+		return PartialSums{}, errDeviceLost
 	}
 
-	if quantizeErr != nil {
-		// Some devices may have succeeded, and hold a sum until it is downloaded. Run finish to free that memory.
-		finishErr := finish()
-		return nil, worst(fmt.Errorf("quantize the gradient: %w", quantizeErr), finishErr)
+	var mu sync.Mutex // guards OnHost
+	onHost := func(gradient allreduce.Lane) {
+		mu.Lock()
+		defer mu.Unlock()
+
+		if partial.OnHost == nil {
+			partial.OnHost = memory
+			q.SumLanes(memory, exps, gradient)
+		} else {
+			q.AddLanes(memory, exps, gradient)
+		}
 	}
-	return finish, nil
+
+	err := g.Each(func(i int) (err error) {
+		d := g.devices[i]
+		if slices.ContainsFunc(lanes, func(l *lane) bool { return l.device == d }) {
+			partial.OnDevice[i], err = d.Quantize(q, exps, onHost)
+		}
+		return err
+	})
+	if err != nil {
+		if IsTransient(err) {
+			partial.Close()
+		}
+		return PartialSums{}, fmt.Errorf("quantize the gradient: %w", err)
+	}
+	return partial, nil
 }
 
 // Timing is the time that the lanes of a step took, without waiting for other nodes.

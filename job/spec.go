@@ -47,6 +47,9 @@ type Model struct {
 	LoadIn8Bit bool `json:"load_in_8bit,omitempty"`
 	// GradientCheckpointing saves memory by recomputing each layer's activations in the backward pass.
 	GradientCheckpointing *bool `json:"gradient_checkpointing,omitempty"`
+	// OffloadOptimizer keeps the optimizer state in host memory, where the failure of a GPU cannot harm it. With false, it is sharded
+	// over each machine's GPUs if it fits. The result is the same either way.
+	OffloadOptimizer *bool `json:"offload_optimizer,omitempty"`
 }
 
 // Data says which records become examples, and which of them are held out for validation.

@@ -226,6 +226,7 @@ func (mon *monitor) update(s api.Status) {
 	for _, n := range s.Nodes {
 		if n.Rank >= 0 {
 			mon.recordXLAFlags(n.XLAFlags)
+			mon.notePlacement(n, len(s.Roster.Members))
 		}
 	}
 
@@ -297,6 +298,21 @@ func (mon *monitor) tellOnce(text string) {
 	if text != "" && !mon.told[text] {
 		mon.told[text] = true
 		mon.env.Note(text)
+	}
+}
+
+// notePlacement tells the user where a member keeps the optimizer state. Equal machines say the same, so only the first is named.
+func (mon *monitor) notePlacement(n api.NodeStatus, members int) {
+	if n.Placement == "" || mon.told[n.Placement] {
+		return
+	}
+
+	mon.told[n.Placement] = true
+	mon.run.Placement = n.Placement
+	if members > 1 {
+		mon.env.Note("on " + n.Name + ", " + n.Placement)
+	} else {
+		mon.env.Note(n.Placement)
 	}
 }
 

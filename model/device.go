@@ -1,17 +1,20 @@
 package model
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/allreduce"
 	"carillon/backend"
 	"carillon/model/devicequant"
+	"carillon/model/devicestate"
 	"carillon/nn"
 	"carillon/shard"
 )
@@ -168,4 +171,43 @@ func (t task) checkPadding(in shard.Batch) error {
 		}
 	}
 	return nil
+}
+
+// WeightShapes returns, for each gradient bucket, the shapes of the device's buffers of trainable parameters, in their order.
+func (s *Session) WeightShapes() (all [][]shapes.Shape) {
+	t := s.trainables
+	for bucket := range t.buckets {
+		from, to := t.packsIn(bucket)
+
+		var ofBucket []shapes.Shape
+		for _, p := range t.packs[from:to] {
+			ofBucket = append(ofBucket, t.formatOf(p).Shapes(p.shape.Dimensions)[0])
+		}
+		all = append(all, ofBucket)
+	}
+	return all
+}
+
+// packsIn returns the range of the packs in a gradient bucket.
+func (t *trainables) packsIn(bucket int) (from, to int) {
+	byOffset := func(p pack, offset int) int { return cmp.Compare(p.from, offset) }
+	from, _ = slices.BinarySearchFunc(t.packs, t.buckets[bucket].from, byOffset)
+	to, _ = slices.BinarySearchFunc(t.packs, t.buckets[bucket].to, byOffset)
+	return from, to
+}
+
+// StateDevice returns the session's device, for an optimizer state that is kept there. Once that has set the weights, s.Memory()
+// is out of date, until the caller writes to it and calls Upload.
+func (s *Session) StateDevice() devicestate.Device {
+	setWeights := func(bucket int, weights []compute.Buffer) error {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+
+		from, to := s.trainables.packsIn(bucket)
+		current := s.trainables.weights[from:to]
+		err := backend.Free(current...)
+		copy(current, weights)
+		return err
+	}
+	return devicestate.Device{Memory: s.model.device, Programs: s.model.programs, SetWeights: setWeights}
 }

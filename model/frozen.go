@@ -8,8 +8,10 @@ import (
 	"github.com/gomlx/compute/shapes"
 
 	"carillon/backend"
+	"carillon/backend/offload"
 	"carillon/internal/parallel"
 	"carillon/internal/safetensors"
+	"carillon/model/devicechecksum"
 	"carillon/model/precision"
 	"carillon/nn"
 )
@@ -75,6 +77,10 @@ func (m *Model) move(r reader, d nn.Decl, f precision.Format) error {
 		return err
 	}
 
+	if m.spread != nil {
+		return m.putSpread(d, f, stored)
+	}
+
 	all := append([]*Model{m}, m.replicas...)
 	return parallel.Each(len(all), len(all), func(i int) error {
 		if i > 0 { // all[0] is m, which the caller has locked.
@@ -100,6 +106,41 @@ func (m *Model) put(d nn.Decl, f precision.Format, stored []any) (err error) {
 	}
 
 	m.buffers[key] = buffers
+	return nil
+}
+
+// spreadOver returns an empty offload.Spread over the models' devices.
+func spreadOver(all []*Model, limit int64) *offload.Spread {
+	var devices []*offload.Device
+	var checksums []offload.Checksums
+	for _, m := range all {
+		devices = append(devices, m.device)
+		checksums = append(checksums, devicechecksum.OfBuffers(m.programs))
+	}
+	return offload.NewSpread(devices, checksums, limit)
+}
+
+// putSpread moves an encoded parameter to one of the devices, and makes it known to the model and its replicas. The caller must
+// hold m.mu.
+func (m *Model) putSpread(d nn.Decl, f precision.Format, stored []any) error {
+	buffers := make([][]compute.Buffer, 1+len(m.replicas))
+	for i, shape := range f.Shapes(d.Shape) {
+		onEach, err := m.spread.Add(stored[i], shape)
+		if err != nil {
+			return fmt.Errorf("move %s to a device: %w", d.Name, oneLine{error: err})
+		}
+		for device, b := range onEach {
+			buffers[device] = append(buffers[device], b)
+		}
+	}
+
+	key := bufferKey{name: d.Name, format: f}
+	m.buffers[key] = buffers[0]
+	for i, replica := range m.replicas {
+		replica.mu.Lock()
+		replica.buffers[key] = buffers[1+i]
+		replica.mu.Unlock()
+	}
 	return nil
 }
 

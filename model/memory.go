@@ -19,6 +19,8 @@ import (
 // Memory is the device memory that computing one lane's gradient needs, in bytes.
 type Memory struct {
 	Frozen      int64          // frozen parameters
+	Base        int64          // the part of Frozen that is the base model; the rest is the reference model of a loss such as DPO
+	BaseUnit    int64          // the most of Base that one program reads
 	Trained     int64          // the device's copy of the trainable parameters
 	Activations int64          // peak of the intermediate results
 	Kept        int64          // the part of Activations that stays until the backward pass
@@ -104,7 +106,14 @@ func (s Settings) sumBytes(lanes int) int64 {
 
 // memoryAt is GradientMemory for rows of one padded length.
 func (s *Session) memoryAt(settings Settings, length int) (m Memory, err error) {
-	m = Memory{Frozen: s.frozenBytes, Buckets: s.Buckets(), Quantizes: s.QuantizesOnDevice()}
+	m = Memory{Frozen: s.frozenBytes, Base: s.frozenBytes, Buckets: s.Buckets(), Quantizes: s.QuantizesOnDevice()}
+	for _, decls := range s.frozenOf {
+		var bytes int64
+		for _, d := range decls {
+			bytes += precision.Bytes(s.model.formatOf(d, s.task.bf16), d.Shape)
+		}
+		m.BaseUnit = max(m.BaseUnit, bytes)
+	}
 	for _, p := range s.trainables.packs {
 		m.Trained += precision.Bytes(s.trainables.formatOf(p), p.shape.Dimensions)
 		m.Tied += int64(len(p.users)-1) * int64(p.shape.ByteSize())

@@ -64,6 +64,9 @@ type Options struct {
 	Bits int
 	// NoValues leaves all parameters without values, for a device that tracks only shapes. It needs ReinitWeights.
 	NoValues bool
+	// SpreadLimit makes LoadOn spread the frozen parameters over the devices, instead of giving all of them to each (offload.Spread).
+	// It is the number of bytes that each device may own. 0 means that nothing is spread.
+	SpreadLimit int64
 }
 
 // Config describes a model to other packages.
@@ -90,6 +93,7 @@ type Model struct {
 	params         []nn.Decl                         // parameters that the files hold
 	dir            string
 	replicas       []*Model                     // the same model on other devices, to which m also moves the frozen parameters
+	spread         *offload.Spread              // spreads them over the devices of m and its replicas instead; may be nil
 	tensors        map[string]string            // parameter -> tensor in dir's files; nil with ReinitWeights
 	stored         map[string]safetensors.DType // parameter -> the type of its tensor
 
@@ -132,6 +136,9 @@ func LoadOn(devices []*backend.Backend, dir string, opts Options) (all []*Model,
 	}
 
 	all[0].replicas = all[1:]
+	if opts.SpreadLimit > 0 && len(all) > 1 {
+		all[0].spread = spreadOver(all, opts.SpreadLimit)
+	}
 	return all, nil
 }
 

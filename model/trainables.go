@@ -261,6 +261,9 @@ func (t *trainables) canView() bool {
 
 // allocate allocates the host memory of the trainable parameters. If possible, the buffers become views of it.
 func (t *trainables) allocate() error {
+	if t.model.options.NoValues {
+		return nil
+	}
 	if !t.canView() {
 		t.flat = make([]float32, t.size)
 		return nil

@@ -71,6 +71,7 @@ type Record struct {
 	BytesPerStep    float64   `json:"bytes_per_step,omitempty"`    // mean traffic that one node sends
 	PeakBytes       int64     `json:"peak_bytes,omitempty"`        // highest peak memory of a node
 	Rosters         []string  `json:"rosters,omitempty"`           // why each roster of nodes was formed
+	Placement       string    `json:"placement,omitempty"`         // where a node has kept the optimizer state, and why
 
 	Origin Origin `json:"origin,omitzero"`
 	Files  Files  `json:"files"`

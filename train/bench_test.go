@@ -5,14 +5,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gomlx/compute/dtypes/bfloat16"
+
 	"carillon/allreduce"
 	"carillon/engine"
 	"carillon/job"
 	"carillon/job/rng"
+	"carillon/model/precision"
 )
 
-// BenchmarkHost measures the host's work in a step of a machine with 8 devices and 64 lanes, in ns for each parameter. Run it with
-// -cpu 1: package plan/steptime needs these rates.
+// BenchmarkHost measures the host's work in a step of a machine with 8 devices and 64 lanes, in ns for each parameter, and for
+// "add" also for each device. Run it with -cpu 1: package model/steptime needs these rates.
 func BenchmarkHost(b *testing.B) {
 	const (
 		bucketSize = 48 << 20
@@ -62,6 +65,7 @@ func BenchmarkHost(b *testing.B) {
 	s := State{W: make([]float32, size), M: make([]float32, size), V: make([]float32, size)}
 	checksums := s.checksums()
 	memory := u.reserve(nil)
+	half := make([]bfloat16.BFloat16, size)
 
 	for b.Loop() {
 		g := u.newSum(1, memory)
@@ -69,7 +73,7 @@ func BenchmarkHost(b *testing.B) {
 
 		for bucket := u.buckets.Count() - 1; bucket >= 0; bucket-- {
 			sum, exps := u.buffers(bucket)
-			measure("add", bucketSize, func() error {
+			measure("add", devices*bucketSize, func() error {
 				clear(exps)
 				allreduce.MergeExponents(exps, laneExps...)
 				allreduce.SumDevices(sum, downloads...)
@@ -84,6 +88,10 @@ func BenchmarkHost(b *testing.B) {
 		measure("update", size, func() error {
 			checksums, err = u.updateState(&s, checksums, g, nil)
 			return err
+		})
+		measure("convert", size, func() error {
+			precision.ToBFloat16(half, s.W)
+			return nil
 		})
 		measure("parse", size, func() error { // Only a joiner does this.
 			_, err := u.parseSum(1, g.canonical)

@@ -100,7 +100,7 @@ func (c *catchUp) replayMissedSums(ctx context.Context, from []roster.Member, to
 
 // replay applies a fetched gradient sum, and checks that it leads to the other node's digest, at.digest.
 func (c *catchUp) replay(sum *gradientSum, other job.NodeID, at proof) error {
-	rec, err := c.replica.optimizerStep(sum, nil)
+	rec, err := c.replica.stepOnHost(sum, nil)
 	if err != nil {
 		return err
 	}

@@ -30,6 +30,7 @@ type collectives struct {
 	updater  *updater
 	server   *stateServer
 	liveness *liveness
+	finished func(directive, Record)
 	mesh     Mesh
 	roster   roster.Roster
 	step     uint64 // counted from 1
@@ -46,18 +47,17 @@ type collectives struct {
 // newCollectives returns the collectives of the next step.
 func (t *Trainer) newCollectives(mesh Mesh, r roster.Roster) *collectives {
 	step := t.replica.step() + 1
-	alone := mesh.Size() == 1
-	memory := t.updater.reserve(t.server.sumMemory(step, alone))
 
 	return &collectives{
 		cfg:        &t.cfg,
 		updater:    t.updater,
 		server:     t.server,
 		liveness:   t.liveness,
+		finished:   t.applyDirective,
 		mesh:       mesh,
 		roster:     r,
 		step:       step,
-		total:      t.updater.newSum(step, memory),
+		total:      t.updater.newSum(step, nil),
 		began:      time.Now(),
 		sentBefore: mesh.BytesSent(),
 	}
@@ -128,14 +128,36 @@ func (c *collectives) allReduce(ctx context.Context, bucket int) error {
 	defer cancel()
 
 	sum, exps := u.buffers(bucket)
-	noise := rng.NewKey(c.cfg.Spec.Seed, rng.ForRequantize, c.step-1, uint64(bucket))
-	if err := allreduce.Sum(ctx, c.mesh, c.directive.Algorithm, u.quantizer, sum, exps, noise); err != nil {
+	if err := allreduce.Sum(ctx, c.mesh, c.directive.Algorithm, u.quantizer, sum, exps, c.noise(bucket)); err != nil {
 		return err
 	}
 
-	err := u.addBucket(c.total, bucket, sum, exps)
-	c.reduced = time.Now()
-	return err
+	if c.total.canonical == nil {
+		c.total.canonical = u.reserve(c.server.sumMemory(c.step, c.isAlone()))
+	}
+	return u.addBucket(c.total, bucket, sum, exps)
+}
+
+func (c *collectives) isAlone() bool { return c.mesh.Size() == 1 }
+
+// noise returns the RNG key for requantizing the sum of a bucket.
+func (c *collectives) noise(bucket int) rng.Key {
+	return rng.NewKey(c.cfg.Spec.Seed, rng.ForRequantize, c.step-1, uint64(bucket))
+}
+
+// finishStep runs the optimizer's update, and passes on its record together with the directive. The caller holds the state's lock,
+// so that no checkpoint of the step precedes its record.
+func (c *collectives) finishStep(update func() (Record, error)) error {
+	defer c.cfg.Timeline.Begin(hostProcess, updateSpan)()
+
+	rec, err := update()
+	if err != nil {
+		return err
+	}
+
+	c.describe(&rec.StepInfo)
+	c.finished(c.directive, rec)
+	return nil
 }
 
 // describe sets the times, the traffic and the roster of the step.

@@ -307,7 +307,7 @@ func TestStatusDuringAnUpdate(t *testing.T) {
 		sum.counters[allreduce.Tokens] = 100
 		err := tr.updater.addBucket(sum, 0, integers, exps)
 		if err == nil {
-			_, err = tr.replica.optimizerStep(sum, nil)
+			_, err = tr.replica.stepOnHost(sum, nil)
 		}
 		done <- err
 	}()

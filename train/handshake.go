@@ -83,7 +83,7 @@ type handshaker struct {
 // handshake returns this node's handshake on a roster.
 func (hs *handshaker) handshake(n job.RosterNumber) handshake {
 	marks := hs.saving.current()
-	now := hs.replica.current()
+	now := hs.replica.confirmed()
 
 	return handshake{
 		Protocol:  Protocol,

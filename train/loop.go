@@ -9,6 +9,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"carillon/allreduce"
+	"carillon/engine"
+	"carillon/internal/wait"
 	"carillon/job"
 	"carillon/train/roster"
 )
@@ -79,6 +81,11 @@ func (t *Trainer) saveOnOrder(ctx context.Context, cancelWork context.CancelCaus
 		err := t.saving.saveIfUrgent(r.Rank(t.cfg.Self), len(r.Members))
 		if errors.Is(err, errStopped) {
 			return nil
+		}
+		if engine.IsTransient(err) {
+			// A device has failed, so the trainer is about to return to an earlier state.
+			wait.Sleep(ctx, handshakeInterval, nil)
+			continue
 		}
 		if err != nil {
 			cancelWork(err)
@@ -153,10 +160,14 @@ func (t *Trainer) runRoster(ctx context.Context, r roster.Roster) error {
 	if err := t.synchronize(ctx, r); err != nil {
 		return t.reportFailure(ctx, err)
 	}
-	if err := t.runSteps(ctx, mesh, r); err != nil {
-		return t.reportFailure(ctx, err)
+
+	stepsErr := t.runSteps(ctx, mesh, r)
+	if stepsErr != nil {
+		if err := t.reportFailure(ctx, stepsErr); err != nil {
+			return err
+		}
 	}
-	return nil
+	return t.placement.toHost(stepsErr)
 }
 
 // runSteps trains until the job or roster r ends. All members start from the same state.
@@ -185,12 +196,19 @@ func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) erro
 		}
 	}
 
+	t.placement.choose(mesh.Size(), len(r.Members[mesh.Rank()].Lanes))
+
 	var lastDirective directive
 	for {
 		if err := t.betweenSteps(ctx, mesh, r); err != nil {
 			return err
 		}
 		if t.saving.finished() || !lastDirective.Switch.IsZero() {
+			// Tentative steps would end with the roster.
+			if err := t.health.idle(ctx, t.replica.isConfirmed); err != nil {
+				return err
+			}
+
 			t.membership.announce(lastDirective.Switch)
 			t.cfg.Reporter.Changed()
 			return nil
@@ -200,7 +218,8 @@ func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) erro
 			return nil
 		}
 
-		if err := t.health.idle(ctx, t.saving.mayContinue); err != nil {
+		mayContinue := func() bool { return t.saving.mayContinue(t.placement.wantsDevices()) }
+		if err := t.health.idle(ctx, mayContinue); err != nil {
 			return err
 		}
 		if t.saving.finished() { // Early stopping has made this step the last one.
@@ -210,16 +229,44 @@ func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) erro
 			return err
 		}
 
-		var err error
-		if lastDirective, err = t.step(ctx, mesh, r); err != nil {
+		o, err := t.nextOptimizer(ctx)
+		if err != nil {
+			return err
+		}
+		if lastDirective, err = t.step(ctx, mesh, r, o); err != nil {
 			return err
 		}
 	}
 }
 
+// nextOptimizer moves the state to where the next step is to update it.
+func (t *Trainer) nextOptimizer(ctx context.Context) (optimizer, error) {
+	if t.placement.wantsDevices() {
+		return t.placement.toDevices()
+	}
+
+	// The other members do not return to an earlier step, so this one must keep its tentative steps.
+	if err := t.health.idle(ctx, func() bool { return t.saving.mayContinue(false) }); err != nil {
+		return nil, err
+	}
+	if err := t.saving.withState(t.saving.writeBack); err != nil {
+		return nil, err
+	}
+	if err := t.placement.toHost(nil); err != nil {
+		return nil, err
+	}
+
+	host := hostOptimizer{engine: t.engine, updater: t.updater, replica: t.replica, saving: t.saving, uploaded: t.uploaded}
+	return host, t.upload()
+}
+
 // betweenSteps evaluates, reports and saves the current state, and tests the devices, each only if it is due and
 // not yet done.
 func (t *Trainer) betweenSteps(ctx context.Context, mesh Mesh, r roster.Roster) error {
+	if err := t.health.idle(ctx, t.saving.isSettled); err != nil {
+		return err
+	}
+
 	if err := t.evaluateIfDue(ctx, mesh, r.Members[mesh.Rank()].Lanes); err != nil {
 		return err
 	}

@@ -90,6 +90,8 @@ type Status struct {
 	// Eval is the last finished evaluation.
 	Eval checkpoint.Eval
 
+	// Placement says where the optimizer state is, and why. It is "" if the node has no choice.
+	Placement string
 	// Activity describes what the node is doing besides training steps.
 	Activity string
 	// Following is set only while the node is not a member.
@@ -98,7 +100,7 @@ type Status struct {
 
 // Status returns the node's status.
 func (t *Trainer) Status() Status {
-	status := Status{Activity: t.activity.String(), Holding: t.drill.holding.Load()}
+	status := Status{Activity: t.activity.String(), Holding: t.drill.holding.Load(), Placement: t.placement.describe()}
 	if pace := t.pace.Load(); pace != nil {
 		status.Pace = *pace
 	}

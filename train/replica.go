@@ -1,7 +1,6 @@
 package train
 
 import (
-	"encoding/hex"
 	"sync"
 
 	"carillon/allreduce"
@@ -9,6 +8,7 @@ import (
 	"carillon/engine"
 	"carillon/job"
 	"carillon/shard"
+	"carillon/train/optim"
 )
 
 // replica is this node's copy of the training state, with the results of its latest step.
@@ -26,8 +26,13 @@ type replica struct {
 
 	onDevice [32]byte // digest of the state whose weights were last uploaded to the devices
 
+	// sharded is the state on the devices, or nil. It changes under saving's lock of the state.
+	sharded DeviceState
+
 	mu sync.Mutex // guards the fields below; it is never held during an update
 	snapshot
+	behind      *snapshot        // what the host's vectors hold, if the devices have updated the state since; otherwise nil
+	tentative   bool             // whether the steps since then may still be given up, and are hidden from others
 	unreported  *Record          // the latest step's metrics, until they are sent to the Reporter
 	initialEval *checkpoint.Eval // the evaluation of step 0, if this node took part in it
 }
@@ -69,6 +74,20 @@ func (r *replica) current() snapshot {
 	return r.snapshot
 }
 
+// confirmed returns the state that other nodes and the coordinators may know of: the current one, unless its latest steps are
+// tentative.
+func (r *replica) confirmed() snapshot {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.tentative {
+		return *r.behind
+	}
+	return r.snapshot
+}
+
+func (r *replica) confirmedStep() uint64 { return r.confirmed().state.Step }
+
 // step returns the number of steps that are done.
 func (r *replica) step() uint64 { return r.current().state.Step }
 
@@ -89,7 +108,7 @@ func (r *replica) replace(s State, checksums checkpoint.Checksums) {
 		r.lastEval = *s.Eval
 	}
 
-	r.server.publish(s, checksums, nil)
+	r.server.publish(s, checksums)
 	r.changes.wake()
 }
 
@@ -101,7 +120,7 @@ func (r *replica) uploaded(w []float32) {
 
 	r.state.W = w
 	r.onDevice = r.state.Digest
-	r.server.publish(r.state, r.checksums, nil)
+	r.server.publish(r.state, r.checksums)
 }
 
 // setEvaluation records the evaluation of the state.
@@ -170,46 +189,151 @@ func (r *replica) report() {
 	r.reporter.Stepped(*rec)
 }
 
-// optimizerStep applies a step's gradient sum to the state: it takes the mean, clips it and runs AdamW. The sum
+// stepOnHost applies a step's gradient sum to the state: it takes the mean, clips it and runs AdamW. The sum
 // comes from an all-reduce or from another node. If devices is not nil, it receives the new weights as they are
-// computed. optimizerStep must be called inside saving.changeState.
-func (r *replica) optimizerStep(g *gradientSum, devices *engine.Update) (Record, error) {
+// computed. stepOnHost must be called inside saving.changeState.
+func (r *replica) stepOnHost(g *gradientSum, devices *engine.Update) (Record, error) {
 	defer r.server.pause()()
 
-	s := &r.state
-	rec := Record{
-		Counters: g.counters,
-		Norm:     g.norm(),
-		StepInfo: StepInfo{
-			Step:         s.Step + 1,
-			Epoch:        r.epoch(s.Step + 1),
-			LearningRate: r.updater.schedule.At(s.Step, r.updater.steps),
-			Objective:    objectiveMetrics(r.objective, g.counters),
-		},
-	}
-
-	checksums, err := r.updater.updateState(s, r.checksums, g, devices)
+	checksums, err := r.updater.updateState(&r.state, r.checksums, g, devices)
 	if err != nil {
 		return Record{}, err
 	}
-	digest := checkpoint.NextDigest(s.Digest, checksums)
-	rec.Digest = hex.EncodeToString(digest[:])
 
-	// Take the lock only now. The update above takes seconds for a large model, and holding r.mu for that long
-	// would block the heartbeats, which read the step and the digest.
+	rec := r.advance(g, checksums)
+	r.server.publish(r.state, checksums)
+	return rec, nil
+}
+
+// stepOnDevices is stepOnHost for a state on the devices, which update changes. It must be called inside saving.changeOnDevices.
+func (r *replica) stepOnDevices(g *gradientSum, update func(optim.Step) error) (Record, error) {
+	if step := r.updater.stepOf(&r.state, g); step.Tokens > 0 {
+		if err := update(step); err != nil {
+			return Record{}, err
+		}
+	}
+
+	rec := r.advance(g, r.sharded.Checksums())
+	r.onDevice = r.state.Digest
+	return rec, nil
+}
+
+// advance counts a step whose update has produced vectors with the given checksums, and returns its record.
+//
+// Only this part of an update holds r.mu. The rest takes seconds for a large model, and would block the heartbeats, which read the
+// step and the digest.
+func (r *replica) advance(g *gradientSum, checksums checkpoint.Checksums) Record {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
+	s := &r.state
+	learningRate := r.updater.stepOf(s, g).LearningRate
 	if g.counters[allreduce.Tokens] > 0 {
 		s.Updates++
 	}
-	s.Step = rec.Step
-	s.Digest = digest
+	s.Step++
+	s.Digest = checkpoint.NextDigest(s.Digest, checksums)
 	r.checksums = checksums
 
-	r.server.publish(*s, checksums, g.canonical)
+	r.server.keepSum(proof{step: s.Step, digest: s.Digest, checksums: checksums}, g.canonical)
 	r.changes.wake()
-	return rec, nil
+
+	return Record{
+		Counters: g.counters,
+		Norm:     g.norm(),
+		StepInfo: StepInfo{
+			Step:         s.Step,
+			Epoch:        r.epoch(s.Step),
+			LearningRate: learningRate,
+			Digest:       s.hexDigest(),
+			Objective:    objectiveMetrics(r.objective, g.counters),
+		},
+	}
+}
+
+// keepHostState remembers what the host's vectors hold, before the devices update the state. If tentative is set, and the host is
+// up to date, the coming steps are hidden until confirm is called.
+func (r *replica) keepHostState(tentative bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.behind == nil {
+		r.behind = new(r.snapshot)
+		r.setTentative(tentative)
+	}
+}
+
+// confirm ends the tentative steps if the checkpoint that they have followed is committed. saved is the newest that is.
+func (r *replica) confirm(saved uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.tentative && saved >= r.behind.state.Step {
+		r.setTentative(false)
+		r.changes.wake()
+	}
+}
+
+// setTentative says whether the steps since the last write-back are hidden. r.mu is held.
+func (r *replica) setTentative(tentative bool) {
+	r.tentative = tentative
+	r.server.setTentative(tentative)
+}
+
+// isConfirmed reports whether no step is tentative.
+func (r *replica) isConfirmed() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	return !r.tentative
+}
+
+// needsWriteBack reports whether the host's vectors lack confirmed steps.
+func (r *replica) needsWriteBack() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	return r.behind != nil && !r.tentative
+}
+
+// download brings the host's vectors up to date. If that fails, they hold no state any more. The caller holds the state's lock.
+func (r *replica) download() error {
+	defer r.server.pause()()
+
+	s := r.current().state
+	err := r.sharded.Download(s.W, s.M, s.V)
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if err != nil {
+		r.behind = &snapshot{state: s.emptied(), lastEval: r.lastEval}
+		r.server.publish(r.behind.state, checkpoint.Checksums{})
+		return engineError(err)
+	}
+
+	r.behind = nil
+	r.server.publish(r.state, r.checksums)
+	return nil
+}
+
+// leaveDevices makes the host's vectors the state, even if they are behind. The caller holds the state's lock.
+func (r *replica) leaveDevices() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.behind != nil {
+		r.snapshot = *r.behind
+		r.unreported = nil
+	}
+
+	r.sharded = nil
+	r.behind = nil
+	r.setTentative(false)
+	r.onDevice = [32]byte{}
+
+	r.server.publish(r.state, r.checksums)
+	r.changes.wake()
 }
 
 // epoch is the number of passes over the data after a number of steps.

@@ -95,6 +95,10 @@ func (s *saving) mark(change func(*saveMarks)) {
 	old := s.marks
 	change(&s.marks)
 	if s.marks != old {
+		// A node that stops must stay at the step that it saves.
+		if !s.marks.stop {
+			s.replica.confirm(s.marks.saved)
+		}
 		s.changes.wake()
 	}
 }
@@ -120,7 +124,7 @@ func (s *saving) describe(status *Status) {
 	defer s.mu.Unlock()
 
 	m := s.marks
-	now := s.replica.current()
+	now := s.replica.confirmed()
 	step := now.state.Step
 
 	status.Step = step
@@ -160,12 +164,31 @@ func (s *saving) isReadLater(step uint64) bool {
 	return step > 0 && (s.spec.CountsForBest(step, s.steps) || s.spec.KeepsState(step, s.steps))
 }
 
-// mayContinue reports whether the next step may begin. If the current step's checkpoint may be loaded after
-// training, it must be committed first. The coordinators commit only the newest complete checkpoint, so they would
-// skip this one if a later checkpoint were complete earlier.
-func (s *saving) mayContinue() bool {
+// awaitsCommit reports whether a checkpoint that may be loaded after training is not committed yet. Until it is, no later state
+// may leave this node. The coordinators commit only the newest complete checkpoint, so they would skip this one if a later
+// checkpoint were complete earlier.
+func (s *saving) awaitsCommit() bool {
+	step := s.replica.confirmedStep()
+	return s.current().saved < step && s.isReadLater(step)
+}
+
+// mayContinue reports whether the next step may begin. If it runs on the devices, it need not wait for a commit: the host's vectors
+// stay as they are, and the step is tentative (cluster/PROTOCOL.md#steps-are-tentative-until-the-commit). With early stopping it
+// must, because the commit may end the job.
+func (s *saving) mayContinue(onDevices bool) bool {
+	return !s.awaitsCommit() || (onDevices && s.spec.EarlyStoppingPatience == 0)
+}
+
+// isSettled reports whether the current step may be evaluated and saved, or needs neither.
+func (s *saving) isSettled() bool {
 	step := s.replica.step()
-	return s.current().saved >= step || !s.isReadLater(step)
+	hasWork := s.isEvaluationStep(step) || s.isDue(s.current(), step)
+	return !hasWork || s.replica.isConfirmed()
+}
+
+// isDue reports whether the job, the recipe or rank 0 asks for the checkpoint of a step.
+func (s *saving) isDue(m saveMarks, step uint64) bool {
+	return s.isNeeded(m, step) || step == m.saveAfter || isMultiple(step, s.spec.SaveSteps)
 }
 
 // shouldAnnounce reports whether the coordinators want a checkpoint of the step that starts now.
@@ -184,13 +207,11 @@ func (s *saving) saveIfDue(rank, size int) error {
 	m := s.current()
 	step := s.replica.step()
 
-	needed := s.isNeeded(m, step)
-	due := needed || step == m.saveAfter || isMultiple(step, s.spec.SaveSteps)
-	if !due || step <= m.newest() {
+	if !s.isDue(m, step) || step <= m.newest() {
 		return nil
 	}
 
-	return s.withState(func() error { return s.save(rank, size, needed) })
+	return s.withState(func() error { return s.save(rank, size, s.isNeeded(m, step)) })
 }
 
 // saveAnyway saves this rank's share of the state, whether or not a checkpoint is due. With noRank, the Saver gets
@@ -206,7 +227,7 @@ func (s *saving) saveAnyway(rank, size int) error {
 // saveIfDue saves it before another step starts.
 func (s *saving) isUrgent() bool {
 	m := s.current()
-	now := s.replica.current()
+	now := s.replica.confirmed()
 	step := now.state.Step
 
 	isOrdered := m.newest() < m.saveNow && m.saveNow <= step
@@ -258,13 +279,20 @@ func (s *saving) saveLast(rank, size int) error {
 	return err
 }
 
-// save passes the state to the Saver, unless its step is already committed. The caller must hold stateLock. All
-// errors are fatal.
+// save passes the state to the Saver, unless its step is already committed. The caller must hold stateLock. The
+// error is transient if a device with a part of the state has failed, and otherwise fatal.
 func (s *saving) save(rank, size int, needed bool) error {
-	now := s.replica.current()
+	// The tentative steps may be confirmed at any time, so the state to save is chosen first.
+	now := s.replica.confirmed()
 	state := now.state
 	if state.Step <= s.current().saved {
 		return nil
+	}
+
+	if state.Step == s.replica.step() {
+		if err := s.writeBack(); err != nil {
+			return err
+		}
 	}
 
 	state.Eval = nil
@@ -284,6 +312,40 @@ func (s *saving) save(rank, size int, needed bool) error {
 	s.reporter.Changed()
 
 	return fatal(err)
+}
+
+// writeBack brings the host's vectors up to date with the devices, unless the steps in between are tentative. The caller must
+// hold stateLock.
+func (s *saving) writeBack() error {
+	if !s.replica.needsWriteBack() {
+		return nil
+	}
+
+	// A download that is bound to fail would destroy the older state on the host.
+	if err := s.replica.sharded.Check(); err != nil {
+		return engineError(err)
+	}
+
+	s.saver.Release(func() { s.work.Add(1) })
+	return s.replica.download()
+}
+
+// leaveDevices makes the host's vectors the state, even if they are behind. The caller must hold stateLock.
+func (s *saving) leaveDevices() {
+	s.replica.leaveDevices()
+	s.mark(func(m *saveMarks) { m.savedLocally = min(m.savedLocally, s.replica.step()) })
+}
+
+// changeOnDevices calls change with exclusive access to the state on the devices, after it has ended their passes. After the order
+// to stop, it returns errStopped instead.
+func (s *saving) changeOnDevices(change func() error) error {
+	s.endPasses()
+
+	return s.withState(func() error {
+		s.replica.keepHostState(s.isReadLater(s.replica.step()))
+		s.replica.confirm(s.current().saved)
+		return change()
+	})
 }
 
 // withState calls fn with stateLock held. After the order to stop, it returns errStopped instead.

@@ -45,9 +45,15 @@ type stateServer struct {
 	roster func() roster.Roster // returns the current roster; it takes membership.mu, so mu must not be held
 	keep   int                  // how many sums to keep
 
+	// writeBack brings the host's vectors up to date, if the state is on the devices. It takes other locks, so mu must not be held.
+	writeBack func() error
+
 	mu            sync.Mutex // guards the fields below; taken after replica.mu
-	state         State      // shares its vectors with the trainer
+	state         State      // the host's vectors, which it shares with the trainer
 	proof         proof
+	step          uint64        // the latest step, which is after that of state if the devices have run it
+	tentative     bool          // whether the steps after that of state are hidden from other nodes
+	pauses        int           // the number of callers that have paused the server
 	resumed       chan struct{} // closed when the pause ends; nil if the server is not paused
 	sums          []finishedSum // the last sums, for nodes that missed them
 	spare         []byte        // memory of the last sum that was removed
@@ -60,25 +66,33 @@ type finishedSum struct {
 	proof     // identifies the state that results from the sum
 }
 
-// publish sets the state to serve. sum is the encoded gradient sum of the step that produced the state, or nil if
-// there is no new sum to keep.
-func (s *stateServer) publish(state State, checksums checkpoint.Checksums, sum []byte) {
+// publish sets the state to serve.
+func (s *stateServer) publish(state State, checksums checkpoint.Checksums) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	s.state = state
 	s.proof = proof{step: state.Step, digest: state.Digest, checksums: checksums}
+	s.step = state.Step
+}
+
+// keepSum records a step that has led to the state at. sum is its encoded gradient sum, or nil if the host has not seen it.
+func (s *stateServer) keepSum(at proof, sum []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.step = at.step
 	if sum == nil {
 		return
 	}
 
 	// The kept sums must be from consecutive steps.
-	if len(s.sums) > 0 && s.sums[len(s.sums)-1].step+1 != state.Step {
+	if len(s.sums) > 0 && s.sums[len(s.sums)-1].step+1 != at.step {
 		s.sums = nil
 	}
 
 	keep := s.keep
-	if state.Step <= s.keepMoreUntil {
+	if at.step <= s.keepMoreUntil {
 		keep = max(keep, sumsForJoiners)
 	}
 	for len(s.sums) >= keep {
@@ -86,7 +100,14 @@ func (s *stateServer) publish(state State, checksums checkpoint.Checksums, sum [
 		s.sums = slices.Delete(s.sums, 0, 1)
 	}
 
-	s.sums = append(s.sums, finishedSum{canonical: sum, proof: s.proof})
+	s.sums = append(s.sums, finishedSum{canonical: sum, proof: at})
+}
+
+func (s *stateServer) setTentative(tentative bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.tentative = tentative
 }
 
 // sumMemory returns a recycled buffer for a step's encoded sum, which the caller later passes to publish. This
@@ -109,17 +130,25 @@ func (s *stateServer) sumMemory(step uint64, alone bool) []byte {
 }
 
 // pause stops serving slices of the state until resume is called. It is used while an all-reduce needs the network,
-// and while the optimizer changes the state.
+// and while the host's vectors change. Pauses may overlap.
 func (s *stateServer) pause() (resume func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.resumed = make(chan struct{})
+	s.pauses++
+	if s.pauses == 1 {
+		s.resumed = make(chan struct{})
+	}
+
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		close(s.resumed)
-		s.resumed = nil
+
+		s.pauses--
+		if s.pauses == 0 {
+			close(s.resumed)
+			s.resumed = nil
+		}
 	}
 }
 
@@ -129,6 +158,13 @@ func (s *stateServer) answerState(from job.NodeID, payload []byte) ([]byte, erro
 	var req sliceRequest
 	if err := json.Unmarshal(payload, &req); err != nil {
 		return nil, fmt.Errorf("request for the state from %v: %w", from, err)
+	}
+
+	// The write-back cannot be left to the next step, which may be waiting for the node that asks.
+	if s.isBehind() {
+		if err := s.writeBack(); err != nil {
+			return nil, fmt.Errorf("request for the state from %v: %w", from, err)
+		}
 	}
 
 	timeout := time.After(resumeTimeout)
@@ -149,6 +185,14 @@ func (s *stateServer) answerState(from job.NodeID, payload []byte) ([]byte, erro
 			return answer, nil
 		}
 	}
+}
+
+// isBehind reports whether the devices have run confirmed steps that the host's vectors lack.
+func (s *stateServer) isBehind() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	return s.state.Step < s.step && !s.tentative
 }
 
 // slice returns the encoded answer to req. While the server is paused, the answer is empty, and resumed is a channel
@@ -193,18 +237,31 @@ func (s *stateServer) answerSum(from job.NodeID, payload []byte) ([]byte, error)
 		s.noteJoiner()
 	}
 
+	confirmed := s.step
+	if s.tentative {
+		confirmed = s.state.Step
+	}
+
 	for _, sum := range s.sums {
-		if sum.step == req.Step {
+		if sum.step == req.Step && sum.step <= confirmed {
 			return encodeAnswer(sum.proof, sum.canonical, req.Off), nil
 		}
 	}
-	return encodeAnswer(s.proof, nil, 0), nil
+	return encodeAnswer(proof{step: confirmed}, nil, 0), nil
 }
 
 // noteJoiner records a request of a node that is not a member. s.mu is held.
 func (s *stateServer) noteJoiner() {
-	s.keepMoreUntil = s.state.Step + joinerSteps
+	s.keepMoreUntil = s.step + joinerSteps
 	s.lastAsked = time.Now()
+}
+
+// hasJoiner reports whether a node that is not a member has asked for data in the last steps.
+func (s *stateServer) hasJoiner() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	return s.step < s.keepMoreUntil
 }
 
 // lastJoinerRequest returns when a node that is not a member last asked for data.

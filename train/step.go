@@ -8,12 +8,12 @@ import (
 	"carillon/train/roster"
 )
 
-// step runs one training step on roster r, and returns rank 0's directive.
+// step runs one training step on roster r with the optimizer o, and returns rank 0's directive.
 //
 // A step has the stages 0 to 5, of which only the last, the optimizer's update, changes the state. If a node dies
 // before that, the next roster repeats the step, or fetches the gradient sum from a member that has it. A fatalError
 // means that repeating the step would fail again.
-func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directive, error) {
+func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster, o optimizer) (directive, error) {
 	defer t.cfg.Timeline.Begin(hostProcess, StepSpan)()
 
 	done := t.replica.step()
@@ -24,24 +24,32 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 	lanes := t.engine.Begin(done, self.Lanes)
 	defer lanes.End()
 
-	if err := t.gradient(ctx, lanes, nodes); err != nil {
+	if err := t.gradient(ctx, lanes, nodes, o); err != nil {
 		return directive{}, err
 	}
+	nodes.reduced = time.Now()
 	t.notePace(self, lanes.Timing())
 
-	if err := t.update(ctx, nodes, self.Lanes); err != nil {
+	// 5. Run the optimizer. All nodes have the same integers, so they get the same bits.
+	nextLanes := self.Lanes
+	if nodes.step == t.saving.current().final || t.saving.isEvaluationStep(nodes.step) {
+		nextLanes = nil
+	}
+	if err := o.update(ctx, nodes, nextLanes); err != nil {
 		return directive{}, err
 	}
+
+	t.replica.setSeconds(time.Since(nodes.began).Seconds())
 	return nodes.directive, nil
 }
 
-// gradient computes the gradient of the global batch, and leaves it in nodes.total.
+// gradient computes the gradient of the global batch, and leaves it with the optimizer.
 //
 // Stages 1 to 4 are repeated for each gradient bucket, so that only a few buckets of a large model are in memory.
-// They form a pipeline: while the devices compute one bucket, the previous one is downloaded, and the one before
+// They form a pipeline: while the devices compute one bucket, the sums of the previous one are added up, and the one before
 // that is all-reduced
 // (cluster/PROTOCOL.md#the-all-reduce-hides-behind-the-backward-pass).
-func (t *Trainer) gradient(ctx context.Context, lanes *engine.Step, nodes *collectives) error {
+func (t *Trainer) gradient(ctx context.Context, lanes *engine.Step, nodes *collectives, o optimizer) error {
 	// 0. If the loss compares the rows of all lanes, run their forward passes, and gather their outputs.
 	if t.cfg.Model.BatchLoss != nil {
 		err := lanes.Gather(ctx, func(outputs [][]float32) error { return nodes.allGather(ctx, outputs) })
@@ -68,69 +76,29 @@ func (t *Trainer) gradient(ctx context.Context, lanes *engine.Step, nodes *colle
 		// 2. Agree with the other nodes on the scale for quantizing each block of 256 values: the largest exponent
 		// that the block has in any lane. The same messages add up the counters (tokens, losses) and carry rank 0's
 		// directive.
-		sum, exps := t.updater.buffers(bucket)
+		_, exps := t.updater.buffers(bucket)
 		lanes.MaxExponents(exps)
 		if err := nodes.agree(ctx, bucket, exps, counters, t.proposeDirective()); err != nil {
 			return err
 		}
 
-		// 4, for the previous bucket: all-reduce its integers in the background. They have reached the host by now,
+		// 4, for the previous bucket: all-reduce its integers in the background. They have been added up by now,
 		// and stage 2 no longer needs the network.
 		if bucket < last {
-			background.start(func() error { return nodes.allReduce(ctx, bucket+1) })
+			background.start(func() error { return o.allReduce(ctx, nodes, bucket+1) })
 		}
 
 		// 3. Quantize each lane to integers, on the scale that the exponents set, and add them up.
-		download, err := lanes.Quantize(bucket, sum, exps)
+		finish, err := o.sum(lanes, nodes, bucket)
 		if err != nil {
 			return background.wait(engineError(err))
 		}
-		background.start(func() error { return engineError(download()) })
+		background.start(func() error { return engineError(finish()) })
 	}
 
 	// 4. All-reduce the integers of bucket 0. The loop has already started that for all other buckets.
 	if err := background.wait(nil); err != nil {
 		return err
 	}
-	return nodes.allReduce(ctx, 0)
-}
-
-// update is stage 5: it runs the optimizer. All nodes have the same integers, so they get the same bits.
-//
-// The devices may begin the next step's forward pass on nextLanes while later layers are still being updated. The
-// update also checks the state's hash, to detect bad memory. Until that check has passed, nothing that depends on
-// the new weights leaves this node: no gradient, no checkpoint, and no state for a joiner
-// (cluster/PROTOCOL.md#the-forward-pass-follows-the-update).
-func (t *Trainer) update(ctx context.Context, nodes *collectives, nextLanes []int) error {
-	if nodes.step == t.saving.current().final || t.saving.isEvaluationStep(nodes.step) {
-		nextLanes = nil
-	}
-
-	var devices *engine.Update
-	err := t.saving.changeState(func() error {
-		defer t.cfg.Timeline.Begin(hostProcess, updateSpan)()
-
-		devices = t.engine.BeginUpdate(ctx, t.replica.state.W, nodes.step, nextLanes)
-		rec, err := t.replica.optimizerStep(nodes.total, devices)
-		if err != nil {
-			return err
-		}
-
-		nodes.describe(&rec.StepInfo)
-		t.applyDirective(nodes.directive, rec)
-		return nil
-	})
-
-	// Wait for the devices only now that changeState has released the state's lock. An emergency checkpoint needs
-	// that lock, and must not be held up by a slow or hung device.
-	deviceErr := fatal(devices.End())
-	if err != nil {
-		return err
-	}
-	if deviceErr != nil {
-		return deviceErr
-	}
-
-	t.replica.setSeconds(time.Since(nodes.began).Seconds())
-	return t.uploaded(t.replica.state.W)
+	return o.allReduce(ctx, nodes, 0)
 }

@@ -120,12 +120,24 @@ func (u *updater) addBucket(g *gradientSum, bucket int, sum []int32, exps []byte
 func (u *updater) addSquares(g *gradientSum, bucket int) error {
 	mean := optim.NewMean(u.buckets.Size(bucket), max(1, g.counters[allreduce.Tokens]))
 	if err := u.quantizer.Dequantize(g.buckets[bucket], mean.Divide); err != nil {
-		return fatal(fmt.Errorf("step %d: %w; try a lower learning_rate (the loss of %d lanes is not finite)",
-			g.step, err, g.counters[allreduce.BadLoss]))
+		return g.notFinite(err)
+	}
+	return g.setSquares(bucket, mean.Squares())
+}
+
+// setSquares sets a bucket's share of the squared norm, which is infinite if the gradient is not finite.
+func (g *gradientSum) setSquares(bucket int, squares float64) error {
+	if math.IsInf(squares, 0) {
+		return g.notFinite(allreduce.ErrNotFinite)
 	}
 
-	g.squares[bucket] = mean.Squares()
+	g.squares[bucket] = squares
 	return nil
+}
+
+func (g *gradientSum) notFinite(err error) error {
+	return fatal(fmt.Errorf("step %d: %w; try a lower learning_rate (the loss of %d lanes is not finite)",
+		g.step, err, g.counters[allreduce.BadLoss]))
 }
 
 // parseSum validates and indexes an encoded gradient sum from another node. The result aliases canonical.
@@ -182,23 +194,33 @@ func (g *gradientSum) norm() float64 {
 // calls update on subranges, possibly concurrently. It may also hash them, or skip those that need no update.
 type rangeUpdater func(from, to int, update func(from, to int))
 
+// stepOf returns the update that applies g to s.
+func (u *updater) stepOf(s *State, g *gradientSum) optim.Step {
+	return optim.Step{
+		AdamW:        &u.adam,
+		Updates:      s.Updates,
+		LearningRate: u.schedule.At(s.Step, u.steps),
+		Clip:         optim.ClipFactor(g.norm(), u.maxGradNorm),
+		Tokens:       float64(g.counters[allreduce.Tokens]),
+	}
+}
+
 // apply applies the optimizer's update to s, dequantizing the gradient as it goes. It calls updateRange once for each
 // bucket, in order. If devices is not nil, it is told which weights have changed.
 func (u *updater) apply(s *State, g *gradientSum, devices *engine.Update, updateRange rangeUpdater) {
-	tokens := float64(g.counters[allreduce.Tokens])
-	clip := optim.ClipFactor(g.norm(), u.maxGradNorm)
-	adam := u.adam.Updater(s.W, s.M, s.V, s.Updates, u.schedule.At(s.Step, u.steps), clip)
+	step := u.stepOf(s, g)
+	adam := u.adam.Updater(s.W, s.M, s.V, step.Updates, step.LearningRate, step.Clip)
 
 	for bucket, packed := range g.buckets {
 		first := u.buckets[bucket]
 
 		updateRange(first, u.buckets[bucket+1], func(from, to int) {
-			if tokens == 0 { // A step without target tokens changes nothing.
+			if step.Tokens == 0 { // A step without target tokens changes nothing.
 				return
 			}
 
 			u.quantizer.DequantizeRange(packed, from-first, to-first, func(at int, gradient []float32) {
-				optim.Divide(gradient, tokens)
+				optim.Divide(gradient, step.Tokens)
 				adam(first+at, gradient)
 				devices.Changed(first+at, first+at+len(gradient))
 			})

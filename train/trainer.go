@@ -12,6 +12,7 @@
 // The Trainer itself is only this loop. Each of its components guards its own state, and none knows the Trainer:
 //
 //   - The replica holds the trainable parameters, AdamW's moments, the step and the digest. An updater applies sums to them.
+//   - The placement moves them between the host and the devices, each of which has its own implementation of an optimizer.
 //   - The membership knows the rosters, and decides which one is next. A handshaker exchanges the handshakes.
 //   - The saving component decides which states become checkpoints, and when the state may change.
 //   - The catchUp component gets missed sums or the whole state from the stateServers of other nodes. A joiner repeats
@@ -125,6 +126,7 @@ type Config struct {
 	Start    State  // initial or restored state, or an empty one for a joiner; the Trainer changes it in place
 
 	Model    engine.Model
+	Sharding Sharding // optional: without it, the state stays on the host
 	Data     *shard.Set
 	Sampler  shard.Sampler
 	Links    Links
@@ -167,6 +169,7 @@ type Trainer struct {
 	replica    *replica
 	membership *membership
 	saving     *saving
+	placement  *placement
 	catchUp    *catchUp
 	handshaker *handshaker
 	joiner     *joiner
@@ -208,11 +211,22 @@ func New(cfg Config) (*Trainer, error) {
 	})
 
 	t.replica = newReplica(cfg, u, t.server, t.changes)
-	t.membership = newMembership(cfg.Self, t.replica.step, t.changes)
+	t.membership = newMembership(cfg.Self, t.replica.confirmedStep, t.changes)
 	t.server.roster = t.membership.roster
 	t.saving = newSaving(cfg, t.replica, &t.liveness.work, t.engine.ClosePasses)
+	t.server.writeBack = func() error { return t.saving.withState(t.saving.writeBack) }
 	t.catchUp = newCatchUp(cfg, t.saving, t.membership, t.liveness, t.activity)
 	t.drill = &drill{holdAfter: cfg.HoldAfter, membership: t.membership, reporter: cfg.Reporter, changes: t.changes}
+
+	t.placement = &placement{
+		sharding: cfg.Sharding,
+		engine:   t.engine,
+		replica:  t.replica,
+		saving:   t.saving,
+		server:   t.server,
+		reporter: cfg.Reporter,
+		log:      cfg.Log,
+	}
 
 	t.health = &health{
 		runTest:  t.engine.SelfTest,

@@ -6,7 +6,9 @@
 package fakegpu
 
 import (
+	"errors"
 	"fmt"
+	"reflect"
 	"sync/atomic"
 	"time"
 
@@ -23,7 +25,8 @@ type device struct {
 	used      atomic.Int64
 	fault     Fault
 	speed     Speed
-	runs      atomic.Int64 // number of programs run so far
+	runs      atomic.Int64  // number of programs run so far
+	sending   chan struct{} // held during a timed copy to another device
 }
 
 // New wraps the host backend in a fake GPU with limit bytes of memory; 0 means no limit. The function temporary
@@ -36,20 +39,23 @@ func New(host compute.Backend, limit int64, temporary func(compute.Executable) i
 type Speed struct {
 	Program func(inputs []shapes.Shape) time.Duration
 	Copy    float64 // bytes per second, in each direction
+	Peer    float64 // bytes per second that a device sends to the others, to one at a time
 }
 
 // NewTimed wraps the host backend in a fake GPU with unlimited memory and the given speed.
 func NewTimed(host compute.Backend, speed Speed) compute.Backend {
-	return &device{Backend: host, temporary: func(compute.Executable) int64 { return 0 }, speed: speed}
+	noScratch := func(compute.Executable) int64 { return 0 }
+	return &device{Backend: host, temporary: noScratch, speed: speed, sending: make(chan struct{}, 1)}
 }
 
-// awaitCopy sleeps for the duration of a copy. Small copies, such as a batch's tokens, take no time.
-func (d *device) awaitCopy(bytes int64) {
-	const small = 1 << 10
-	if d.speed.Copy > 0 && bytes > small {
-		time.Sleep(time.Duration(float64(bytes) / d.speed.Copy * float64(time.Second)))
+// awaitCopy sleeps for the duration of a copy at a rate. Small copies, such as a batch's tokens, take no time.
+func awaitCopy(bytes int64, rate float64) {
+	if rate > 0 && bytes > smallCopy {
+		time.Sleep(time.Duration(float64(bytes) / rate * float64(time.Second)))
 	}
 }
+
+const smallCopy = 1 << 10 // bytes
 
 func (d *device) allocate(bytes int64) error {
 	if used := d.used.Add(bytes); d.limit > 0 && used > d.limit {
@@ -62,6 +68,16 @@ func (d *device) allocate(bytes int64) error {
 func (d *device) HasSharedBuffers() bool { return false }
 
 func (d *device) BufferFromFlatData(number compute.DeviceNum, flat any, shape shapes.Shape) (compute.Buffer, error) {
+	b, err := d.newBuffer(number, flat, shape)
+	if err != nil {
+		return nil, err
+	}
+
+	awaitCopy(b.size, d.speed.Copy)
+	return b, nil
+}
+
+func (d *device) newBuffer(number compute.DeviceNum, flat any, shape shapes.Shape) (*buffer, error) {
 	size := int64(shape.ByteSize())
 	if err := d.allocate(size); err != nil {
 		return nil, err
@@ -72,10 +88,40 @@ func (d *device) BufferFromFlatData(number compute.DeviceNum, flat any, shape sh
 		d.used.Add(-size)
 		return nil, err
 	}
-
-	d.awaitCopy(size)
 	return &buffer{Buffer: b, device: d, size: size}, nil
 }
+
+// CopyFrom copies a buffer of another fake GPU to this one, whose number is to.
+func (d *device) CopyFrom(other compute.Buffer, to compute.DeviceNum) (compute.Buffer, error) {
+	source := other.(*buffer)
+	shape, err := source.Shape()
+	if err != nil {
+		return nil, err
+	}
+
+	flat := reflect.MakeSlice(reflect.SliceOf(shape.DType.GoType()), shape.Size(), shape.Size())
+	if err := source.Buffer.ToFlatData(flat.Interface()); err != nil {
+		return nil, err
+	}
+	if d.has(spoilsCopies) && flat.Len() > 0 {
+		*(*byte)(flat.UnsafePointer()) ^= 1
+	}
+
+	b, err := d.newBuffer(to, flat.Interface(), shape)
+	if err != nil {
+		return nil, err
+	}
+
+	if sender := source.device; sender.speed.Peer > 0 {
+		sender.sending <- struct{}{}
+		awaitCopy(b.size, sender.speed.Peer)
+		<-sender.sending
+	}
+	return b, nil
+}
+
+// has reports whether the device has a fault of this kind by now.
+func (d *device) has(kind string) bool { return d.fault.kind == kind && d.runs.Load() >= d.fault.after }
 
 type buffer struct {
 	compute.Buffer
@@ -84,7 +130,11 @@ type buffer struct {
 }
 
 func (b *buffer) ToFlatData(flat any) error {
-	b.device.awaitCopy(b.size)
+	if _, isFloat32 := flat.([]float32); isFloat32 && b.size > smallCopy && b.device.has(failsDownloads) {
+		return errors.New("the fake GPU fails to download, as requested")
+	}
+
+	awaitCopy(b.size, b.device.speed.Copy)
 	return b.Buffer.ToFlatData(flat)
 }
 
@@ -103,7 +153,9 @@ type builder struct {
 	device *device
 }
 
-func (b builder) Main() compute.Function { return function{Function: b.Builder.Main()} }
+func (b builder) Main() compute.Function {
+	return function{Function: b.Builder.Main(), dividesInexactly: b.device.has(dividesInexactly)}
+}
 
 func (b builder) Compile() (compute.Executable, error) {
 	x, err := b.Builder.Compile()

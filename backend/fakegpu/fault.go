@@ -18,7 +18,7 @@ import (
 type Fault struct {
 	device int
 	after  int64  // number of programs that run correctly first
-	kind   string // how the device misbehaves: "fail", "hang", "abort", "slow" or "wrong"
+	kind   string // how the device misbehaves: a key of faults
 }
 
 // execution runs a program on the host.
@@ -31,7 +31,18 @@ var faults = map[string]func(host compute.Backend, execute execution) ([]compute
 	"abort": abort,
 	"slow":  slowDown,
 	"wrong": miscompute,
+
+	spoilsCopies:     runCorrectly,
+	failsDownloads:   runCorrectly,
+	dividesInexactly: runCorrectly,
 }
+
+// These faults concern something other than running a program.
+const (
+	spoilsCopies     = "copy"
+	failsDownloads   = "download"
+	dividesInexactly = "divide"
+)
 
 // ParseFault parses DEVICE@PROGRAMS or DEVICE@PROGRAMS:KIND, such as "2@100:hang". DEVICE must be less than devices.
 // An empty text means no fault. After PROGRAMS programs, the device misbehaves according to KIND:
@@ -40,6 +51,9 @@ var faults = map[string]func(host compute.Backend, execute execution) ([]compute
 //   - abort: it kills the process.
 //   - slow: it takes ten times as long.
 //   - wrong: it flips a bit in its results.
+//   - copy: it flips a bit in what it receives from other devices.
+//   - download: it fails to download float32 tensors, such as the optimizer state.
+//   - divide: the programs that it compiles from then on divide float64 numbers inexactly.
 func ParseFault(text string, devices int) (f Fault, err error) {
 	if text == "" {
 		return Fault{}, nil
@@ -72,6 +86,8 @@ func (f Fault) run(n int64, host compute.Backend, execute execution) ([]compute.
 	}
 	return faults[f.kind](host, execute)
 }
+
+func runCorrectly(_ compute.Backend, execute execution) ([]compute.Buffer, error) { return execute() }
 
 func fail(compute.Backend, execution) ([]compute.Buffer, error) {
 	return nil, errors.New("the fake GPU fails, as requested")

@@ -9,7 +9,26 @@ import (
 )
 
 // function emulates a GPU's bfloat16 matmul and flash attention with float32 operations.
-type function struct{ compute.Function }
+type function struct {
+	compute.Function
+	dividesInexactly bool
+}
+
+// Div implements compute.Function. With the fault dividesInexactly, it multiplies a float64 by a float32 reciprocal, like a GPU
+// whose compiler has narrowed the division.
+func (f function) Div(a, b compute.Value) (y compute.Value, err error) {
+	if !f.dividesInexactly {
+		return f.Function.Div(a, b)
+	}
+
+	defer catch(&err)
+	if must(f.Shape(a)).DType != dtypes.Float64 {
+		return f.Function.Div(a, b)
+	}
+
+	reciprocal := must(f.Function.Div(must(f.Constant([]float32{1})), f.toFloat32(b)))
+	return f.Mul(a, must(f.ConvertDType(reciprocal, dtypes.Float64)))
+}
 
 // DotGeneral implements compute.Function. It widens bfloat16 operands to float32, in which their products are exact,
 // to emulate a GPU's bfloat16 matmul with float32 accumulation.

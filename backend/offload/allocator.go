@@ -88,12 +88,15 @@ func (d *Device) checkFree(sum, largest int64) error {
 		format(sum), format(largest), format(s.Free), format(s.LargestBlock))
 }
 
-// compact defragments the device's memory by evicting all buffers, even the inputs of a program that is about to run.
+// compact defragments the device's memory by evicting all buffers but shared ones, even the inputs of a program that is about to run.
 // It then waits until a block of the given size is free, or the device is empty. The caller must also hold
 // d.running, so that no program is using the buffers.
 func (d *Device) compact(bytes int64) error {
 	d.awaitCopiesLocked()
 	for b := range d.resident {
+		if b.role == shared {
+			continue
+		}
 		if err := d.evict(b); err != nil {
 			return err
 		}

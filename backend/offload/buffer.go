@@ -13,9 +13,11 @@ type role uint8
 
 const (
 	none    role = iota // no buffer has this role, so a method that may evict "up to none" evicts nothing
+	remote              // weights that another device owns, and from which they are quickly copied again
 	parked              // results that are not needed soon, such as activations saved for the backward pass
 	weights             // a model's weights
 	working             // all other inputs and results
+	shared              // weights that other devices copy; they are never evicted
 )
 
 // buffer is a tensor on the device, on the host, or on both. Its values do not change, unless it is donated to a
@@ -30,6 +32,10 @@ type buffer struct {
 	uploading bool           // whether a background upload of the buffer is queued or running
 	lastUse   uint64         // logical time of the last use (Device.clock), for the eviction order
 	address   int64          // address of onDevice, if the device has an Allocator
+
+	peer        peerSource    // another device that has the values, or nil
+	isUnchecked bool          // whether onDevice has come from peer, and no checksum has been compared yet
+	shared      *sharedTensor // what other devices know of this buffer, or nil
 }
 
 func asBuffers(all []compute.Buffer) []*buffer {
@@ -61,7 +67,12 @@ func (b *buffer) Finalize() error {
 		b.device.copied.Wait()
 	}
 
+	if b.shared != nil {
+		b.shared.withdraw()
+	}
+
 	b.host = nil
+	b.peer = nil
 	return b.device.release(b)
 }
 
@@ -72,7 +83,8 @@ func (b *buffer) ToFlatData(flat any) error {
 
 	switch {
 	case b.onDevice != nil:
-		return b.device.explain(b.device.downloadUnlocked(b, flat))
+		b.device.countDownload(b)
+		return b.device.explain(b.device.readUnlocked(b, func() error { return b.device.copyToHost(b, flat) }))
 	case b.host == nil:
 		return errFinalized
 	}
@@ -81,9 +93,31 @@ func (b *buffer) ToFlatData(flat any) error {
 	return nil
 }
 
-func (d *Device) copyToDevice(b *buffer) (compute.Buffer, error) {
+// newFlat returns a slice with room for the buffer's values.
+func (b *buffer) newFlat() any {
+	return reflect.MakeSlice(reflect.SliceOf(b.shape.DType.GoType()), b.shape.Size(), b.shape.Size()).Interface()
+}
+
+// origin says where a buffer's values may be copied from, or have been.
+type origin bool
+
+const (
+	fromHost origin = false
+	fromPeer origin = true // If the other device fails to deliver, the host does.
+)
+
+// copyToDevice returns the device's new copy of b, and where it has come from.
+func (d *Device) copyToDevice(b *buffer, preferred origin) (compute.Buffer, origin, error) {
+	if preferred == fromPeer && b.peer != nil {
+		onDevice, err := b.peer.copyTo(d)
+		if err == nil || b.host == nil {
+			return onDevice, fromPeer, err
+		}
+	}
+
 	defer d.span(UploadSpan)()
-	return d.Backend.BufferFromFlatData(d.options.Number, b.host(), b.shape)
+	onDevice, err := d.Backend.BufferFromFlatData(d.options.Number, b.host(), b.shape)
+	return onDevice, fromHost, err
 }
 
 func (d *Device) copyToHost(b *buffer, flat any) error {
@@ -105,8 +139,21 @@ func (d *Device) reserve(bytes int64) {
 	d.stats.Peak = max(d.stats.Peak, d.used)
 }
 
-// load copies a buffer to the device, unless it is there. It may evict buffers whose role is at most upTo.
-func (d *Device) load(b *buffer, upTo role) error {
+// load copies a buffer from the host to the device, unless it is there. It may evict buffers whose role is at most upTo.
+func (d *Device) load(b *buffer, upTo role) error { return d.loadFrom(fromHost, b, upTo) }
+
+// loadWhatFits loads buffers from the nearest place, and evicts others whose role is at most upTo. It stops silently at the first
+// that does not fit or fails, because the program that needs the buffer repeats the upload, and reports the error.
+func (d *Device) loadWhatFits(all []*buffer, upTo role) {
+	for _, b := range all {
+		size := b.size()
+		if d.makeRoom(size, size, upTo) != nil || !d.hasRoom(size, size) || d.loadFrom(fromPeer, b, none) != nil {
+			return
+		}
+	}
+}
+
+func (d *Device) loadFrom(preferred origin, b *buffer, upTo role) error {
 	if b.onDevice != nil {
 		return nil
 	}
@@ -121,14 +168,24 @@ func (d *Device) load(b *buffer, upTo role) error {
 		return err
 	}
 
-	onDevice, err := d.copyToDevice(b)
+	onDevice, from, err := d.copyToDevice(b, preferred)
 	if err != nil {
 		return err
 	}
 
-	d.stats.Up += b.size()
-	d.admit(b, onDevice)
+	d.admitCopy(b, onDevice, from)
 	return nil
+}
+
+// admitCopy is admit for values that were copied to the device.
+func (d *Device) admitCopy(b *buffer, onDevice compute.Buffer, from origin) {
+	if from == fromPeer {
+		d.stats.Peer += b.size()
+		b.isUnchecked = true
+	} else {
+		d.stats.Up += b.size()
+	}
+	d.admit(b, onDevice)
 }
 
 // admit records onDevice as the device's copy of b, and counts its memory as used.
@@ -184,7 +241,7 @@ func evictsBefore(a, b *buffer) bool {
 	switch {
 	case a.role != b.role:
 		return a.role < b.role
-	case a.role != weights:
+	case a.role != weights && a.role != remote:
 		return a.lastUse < b.lastUse
 	case (a.host == nil) != (b.host == nil):
 		return a.host != nil
@@ -196,7 +253,7 @@ func evictsBefore(a, b *buffer) bool {
 // the buffer again needs no download.
 func (d *Device) evict(b *buffer) error {
 	if b.host == nil {
-		flat := reflect.MakeSlice(reflect.SliceOf(b.shape.DType.GoType()), b.shape.Size(), b.shape.Size()).Interface()
+		flat := b.newFlat()
 		d.countDownload(b)
 		if err := d.copyToHost(b, flat); err != nil {
 			return err
@@ -219,6 +276,7 @@ func (d *Device) release(b *buffer) error {
 	}
 
 	b.onDevice = nil
+	b.isUnchecked = false
 	d.used -= b.size()
 	delete(d.resident, b)
 	return onDevice.Finalize()

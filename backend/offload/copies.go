@@ -18,6 +18,7 @@ const (
 	ProgramSpan  = "program"
 	UploadSpan   = "upload"
 	DownloadSpan = "download"
+	PeerSpan     = "copy from another device"
 )
 
 // Record adds the device's programs and copies to a timeline. Call it while the device is idle.
@@ -143,28 +144,27 @@ func (d *Device) runUploads() {
 		b := d.uploads[0]
 
 		d.mu.Unlock()
-		onDevice, err := d.copyToDevice(b)
+		onDevice, from, err := d.copyToDevice(b, fromPeer)
 		d.mu.Lock()
 
 		b.uploading = false
 		d.reserve(-b.size())
 		d.uploads = d.uploads[1:]
 		if err == nil {
-			d.stats.Up += b.size()
-			d.admit(b, onDevice)
+			d.admitCopy(b, onDevice, from)
 		}
 		d.copied.Broadcast()
 	}
 }
 
-// downloadUnlocked copies a buffer to the host. It releases d.mu meanwhile, so that others can use the device.
-func (d *Device) downloadUnlocked(b *buffer, flat any) error {
-	d.countDownload(b)
+// readUnlocked calls read, which copies a resident buffer to the host or to another device. It releases d.mu meanwhile, so that
+// others can use the device.
+func (d *Device) readUnlocked(b *buffer, read func() error) error {
 	d.downloads++
 	b.pins++
 
 	d.mu.Unlock()
-	err := d.copyToHost(b, flat)
+	err := read()
 	d.mu.Lock()
 
 	b.pins--

@@ -6,12 +6,13 @@
 // A Device wraps a compute backend. Before a compiled program runs, the Device evicts buffers to the host until the
 // program's inputs, outputs and temporary memory fit. Buffers are evicted in this order:
 //
-//  1. Results that the caller has passed to Park, such as activations saved for the backward pass. The oldest go
+//  1. Copies of weights that another device owns (Spread), in the order of other weights.
+//  2. Results that the caller has passed to Park, such as activations saved for the backward pass. The oldest go
 //     first, because the backward pass needs them last.
-//  2. Weights. Those with a copy on the host go first, because they need no download. Among equals, the most
+//  3. Weights. Those with a copy on the host go first, because they need no download. Among equals, the most
 //     recently used go first. A model's layers run in a cycle, so the layer that has just run is the last to be
 //     needed again. This keeps a fixed set of layers on the device, and streams the others.
-//  3. All other buffers, the least recently used first.
+//  4. All other buffers, the least recently used first.
 //
 // If the free memory is fragmented, the Device instead evicts adjacent buffers, chosen so that the fewest bytes have
 // to be copied. If the program's own inputs cause the fragmentation, it evicts all buffers, and uploads the inputs
@@ -48,9 +49,10 @@ import (
 // program at a time.
 type Device struct {
 	compute.Backend
-	options Options
+	options   Options
+	checksums Checksums // set if the device is part of a Spread
 
-	running sync.Mutex // held while a program runs
+	running lock // held while a program runs
 
 	mu       lock // guards the fields below, and those of all buffers
 	budget   budget
@@ -71,7 +73,7 @@ type Device struct {
 	process  string                   // the device's name in the timeline
 }
 
-// lock is a mutex made of a channel. It is held during copies, and unlike with a sync.Mutex, virtual time (package
+// lock is a mutex made of a channel. It is held during copies and programs, and unlike with a sync.Mutex, virtual time (package
 // testing/synctest) advances while a goroutine waits for it.
 type lock chan struct{}
 
@@ -81,6 +83,7 @@ func (l lock) Unlock() { <-l }
 // Stats describes a Device's memory use, and its activity since it was created.
 type Stats struct {
 	Up, Down            int64 // bytes copied to the device, and from it
+	Peer                int64 // bytes copied to the device from other devices; Up and Down count only those of the host
 	Used                int64 // bytes on the device now
 	Peak                int64 // the maximum of Used, including the temporary memory of programs
 	Budget              int64 // bytes that may be in use now; 0 means no limit
@@ -114,6 +117,7 @@ func New(be compute.Backend, o Options) *Device {
 	d := &Device{
 		Backend:      be,
 		options:      o,
+		running:      make(lock, 1),
 		mu:           make(lock, 1),
 		budget:       budget{bytes: limit, limit: limit},
 		resident:     map[*buffer]bool{},
@@ -235,6 +239,15 @@ func (d *Device) Park(results []compute.Buffer) {
 	defer d.mu.Unlock()
 	for _, b := range asBuffers(results) {
 		b.role = parked
+	}
+}
+
+// MarkAsWeights makes the Device treat program results as a model's weights.
+func (d *Device) MarkAsWeights(results []compute.Buffer) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, b := range asBuffers(results) {
+		b.role = weights
 	}
 }
 

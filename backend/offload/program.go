@@ -49,6 +49,12 @@ func (p *program) Execute(inputs []compute.Buffer, donate []bool, _ compute.Devi
 	d := p.device
 	in := asBuffers(inputs)
 
+	unpinRemote, err := d.fetchRemote(in)
+	defer unpinRemote()
+	if err != nil {
+		return nil, err
+	}
+
 	d.running.Lock()
 	defer d.running.Unlock()
 	d.mu.Lock()
@@ -125,6 +131,15 @@ func (d *Device) pin(all []*buffer) (unpin func()) {
 func (c call) prepare() error {
 	d := c.program.device
 	d.awaitRoom(c.in, c.allocations)
+
+	// A copy from another device has arrived after the check. That is so rare that the host's copy can replace it.
+	for _, b := range c.in {
+		if b.isUnchecked {
+			if err := d.release(b); err != nil {
+				return err
+			}
+		}
+	}
 
 	placed, err := c.place()
 	if err != nil {
@@ -287,16 +302,5 @@ func (d *Device) prefetch() {
 	}
 
 	// Evict and upload synchronously. The inputs of the running program are pinned now, so they cannot be evicted.
-	for _, b := range wanted {
-		size := b.size()
-		if err := d.makeRoom(size, size, weights); err != nil {
-			return
-		}
-		if !d.hasRoom(size, size) {
-			return
-		}
-		if err := d.load(b, none); err != nil {
-			return
-		}
-	}
+	d.loadWhatFits(wanted, weights)
 }

@@ -67,6 +67,9 @@ type NodeStatus struct {
 	Working       []int `json:"working_devices,omitempty"` // indices of the working devices, if some have failed
 
 	XLAFlags string `json:"xla_flags,omitempty"` // the user's own XLA flags on this node, from CARILLON_XLA_FLAGS
+
+	// Placement says where the node keeps the optimizer state, and why. It is "" for a job with few trainable parameters, or on a CPU.
+	Placement string `json:"placement,omitempty"`
 }
 
 // Leader describes the coordinator that answered.

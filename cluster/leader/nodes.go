@@ -57,6 +57,7 @@ func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.NodeHeartbeat) 
 	hb.Suspects = membersIn(j, hb.Suspects)
 	hb.Kind = wire.Shorten(hb.Kind, maxNameSize)
 	hb.XLAFlags = wire.Shorten(hb.XLAFlags, 8*maxNameSize)
+	hb.Placement = wire.Shorten(hb.Placement, 8*maxNameSize)
 	hb.Host = wire.Shorten(hb.Host, maxNameSize)
 	hb.State = wire.Shorten(hb.State, maxNameSize)
 

@@ -282,6 +282,7 @@ func (v *view) nodeStatus(n *nodeState) api.NodeStatus {
 		FailedDevices: int(hb.FailedDevices),
 		Working:       hb.Working,
 		XLAFlags:      hb.XLAFlags,
+		Placement:     hb.Placement,
 	}
 
 	if s.Rank >= 0 {

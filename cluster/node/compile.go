@@ -12,6 +12,9 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"slices"
+	"sync"
+
+	"github.com/dustin/go-humanize"
 
 	"carillon/allreduce"
 	"carillon/backend"
@@ -24,6 +27,7 @@ import (
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/devices"
+	"carillon/model/steptime"
 	"carillon/train"
 )
 
@@ -101,7 +105,18 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 	if settings, err = c.settingsOn(be, settings, info); err != nil {
 		return nil, err
 	}
-	base, all, err := c.load(be, settings, info.LeftOut)
+	used, err := c.usableDevices(be, info.LeftOut)
+	if err != nil {
+		return nil, withDeviceCode(err)
+	}
+
+	memory := sync.OnceValues(func() (model.Memory, error) { return model.MemoryOn(be.Kind(), settings) })
+	spread, err := spreadOf(be.Choice(), len(used), spec.Nodes, settings, memory)
+	if err != nil {
+		return nil, err
+	}
+
+	base, all, err := c.load(used, settings, spread)
 	if err != nil {
 		return nil, withDeviceCode(err)
 	}
@@ -112,6 +127,11 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 		return nil, err
 	}
 	fingerprint, err := fingerprintOf(set, spec, info.Fingerprint)
+	if err != nil {
+		return nil, withDeviceCode(err)
+	}
+
+	sharding, err := shardingOf(set, be.Choice(), settings, memory)
 	if err != nil {
 		return nil, withDeviceCode(err)
 	}
@@ -134,6 +154,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 	m := &Model{
 		Model:       set.Model,
 		Loaded:      s,
+		Sharding:    sharding,
 		Params:      paramsOf(all[0]),
 		Kind:        be.Choice().DeviceKind(),
 		Fingerprint: hex.EncodeToString(fingerprint[:]),
@@ -195,13 +216,8 @@ func fingerprintOf(set *devices.Set, spec job.Spec, jobFingerprint string) ([32]
 	return fingerprint, nil
 }
 
-// load loads the base model onto each device that is not in leftOut, and applies the job's method, such as LoRA.
-// It returns the first device's model, and a session for each device.
-func (c compiler) load(be *backend.Backend, settings model.Settings, leftOut []int) (*model.Model, []*model.Session, error) {
-	options := settings.Options()
-	options.ShareDir = c.Weights
-
-	var used []*backend.Backend
+// usableDevices returns the devices that are not in leftOut.
+func (c compiler) usableDevices(be *backend.Backend, leftOut []int) (used []*backend.Backend, _ error) {
 	for _, device := range be.Devices() {
 		if slices.Contains(leftOut, device.Number()) {
 			c.log.Error("a device is left out of this job, because it has hung or computed wrongly", "device", device.Number())
@@ -210,7 +226,19 @@ func (c compiler) load(be *backend.Backend, settings model.Settings, leftOut []i
 		used = append(used, device)
 	}
 	if len(used) == 0 {
-		return nil, nil, errors.New("all devices are left out of this job, because they have hung or computed wrongly")
+		return nil, errors.New("all devices are left out of this job, because they have hung or computed wrongly")
+	}
+	return used, nil
+}
+
+// load loads the base model onto the devices, and applies the job's method, such as LoRA. It returns the first device's model, and a
+// session for each device.
+func (c compiler) load(used []*backend.Backend, settings model.Settings, spread steptime.Spread) (*model.Model, []*model.Session, error) {
+	options := settings.Options()
+	options.ShareDir = c.Weights
+	options.SpreadLimit = spread.Limit
+	if spread.Owned > 0 {
+		c.log.Info("the frozen weights are spread over the devices", "each", humanize.Bytes(uint64(spread.Owned)))
 	}
 
 	models, err := model.LoadOn(used, settings.BaseModel, options)

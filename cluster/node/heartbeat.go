@@ -233,6 +233,7 @@ func addTrainerStatus(b *wire.NodeHeartbeat, s train.Status) {
 	b.Step = s.Step
 	b.Digest = hex.EncodeToString(s.Digest[:])
 	b.Pace = s.Pace
+	b.Placement = s.Placement
 	b.Activity = cmp.Or(b.Activity, s.Activity)
 
 	b.Failed = s.Failed

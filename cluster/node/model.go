@@ -24,6 +24,7 @@ type Model struct {
 	// KeepReference stores the weights of step 0 as the frozen reference model of a loss such as DPO. It is called
 	// once before training, and is nil if the loss needs no reference model.
 	KeepReference  func(context.Context, objstore.Store) error
+	Sharding       train.Sharding // nil if the optimizer state must stay on the host
 	Params         []train.Param
 	BaseHash       [32]byte            // hash of the base model's weights
 	Kind           string              // the hardware, such as "cuda NVIDIA A10G" or "cpu amd64"
@@ -109,7 +110,7 @@ func (s *sessions) Close() {
 		if cache := d.Offload(); cache != nil {
 			bytes := cache.Stats()
 			s.log.Info("device memory in bytes", "device", d.Number(), "peak", bytes.Peak, "up", bytes.Up, "down", bytes.Down,
-				"compactions", bytes.Compactions)
+				"peer", bytes.Peer, "compactions", bytes.Compactions)
 			s.log.Info("waits for the device", "device", d.Number(), "programs", bytes.Programs, "downloads", bytes.Downloads)
 		}
 	}

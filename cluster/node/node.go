@@ -252,6 +252,7 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 		Start:      start,
 		Limits:     n.Limits,
 		Model:      m.Model,
+		Sharding:   m.Sharding,
 		Timeline:   m.Timeline,
 		Data:       data,
 		Sampler:    shard.Sampler(spec.SamplerConfig()),

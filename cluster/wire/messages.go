@@ -13,7 +13,7 @@ import (
 
 // Version is the version of all messages between nodes and coordinators, and of frames.
 // Processes with different versions refuse each other.
-const Version = 11
+const Version = 12
 
 // FullState is a special value of StoredChunk.Index. Such an entry does not report a chunk. It tells the leader that
 // the sender holds the whole training state, of Size bytes, and can upload any chunk of it on request.
@@ -98,6 +98,7 @@ type NodeHeartbeat struct {
 	BadDevices    []int  `json:"bad_devices,omitempty"`    // the devices that Error is about; nil: all
 	Kind          string `json:"kind,omitempty"`           // the model of the GPUs, TPU chips or CPU; "": not known yet
 
+	Placement    string        `json:"placement,omitempty"`     // for display: where the optimizer state is, and why
 	State        string        `json:"state,omitempty"`         // one word for display: installing, compiling, ready, …
 	Activity     string        `json:"activity,omitempty"`      // for display: what the node does besides steps, and its progress
 	Error        string        `json:"error,omitempty"`         // the error that ended this node
@@ -127,7 +128,7 @@ func (hb NodeHeartbeat) textSize() int {
 	n := len(hb.ErrorCode) + 8*(len(hb.BadDevices)+len(hb.Working))
 	texts := []string{
 		string(hb.Job), string(hb.ID), hb.Submission, hb.Name, hb.Addr, hb.Host, hb.Digest, hb.Fingerprint, hb.Identity,
-		hb.State, hb.Activity, hb.Error, hb.StoreError, hb.Kind, hb.XLAFlags,
+		hb.State, hb.Activity, hb.Error, hb.StoreError, hb.Kind, hb.XLAFlags, hb.Placement,
 	}
 	for _, s := range texts {
 		n += len(s)

@@ -51,6 +51,8 @@ type Device struct {
 
 	// Weights is the host buffer that holds the parameters. If it is nil, Upload keeps the slice that it is given.
 	Weights []float32
+	// Updated, if not nil, is read in place of Weights until the next Upload. It stands for weights that the device has updated.
+	Updated []float32
 
 	mu      sync.Mutex // guards the field below while lanes run concurrently
 	keeping []*pass    // passes that hold a gradient for Quantize
@@ -61,6 +63,14 @@ func (d *Device) before(c Call) error {
 		return nil
 	}
 	return d.Before(c)
+}
+
+// current returns the weights that the passes read.
+func (d *Device) current() []float32 {
+	if d.Updated != nil {
+		return d.Updated
+	}
+	return d.Weights
 }
 
 // Number implements engine.Device.
@@ -80,6 +90,7 @@ func (d *Device) ReadBack(string) ([]float32, error) { return slices.Clone(d.Wei
 
 // Upload implements engine.Device.
 func (d *Device) Upload(weights []float32) ([]float32, error) {
+	d.Updated = nil
 	if d.Weights == nil {
 		d.Weights = weights
 	}
@@ -109,13 +120,13 @@ func (d *Device) Evaluate(b *shard.Batch, _ func() error) (engine.Result, error)
 	}
 
 	p := d.newPass(b, rng.Key{})
-	p.weights = d.Weights
+	p.weights = d.current()
 	return p.Result(), nil
 }
 
 // Quantize implements engine.Device. If several lanes have a gradient, it passes the first to onHost, as if that
 // gradient had been offloaded to host memory.
-func (d *Device) Quantize(q allreduce.Quantizer, exps []byte, onHost func(allreduce.Lane)) (engine.Download, error) {
+func (d *Device) Quantize(q allreduce.Quantizer, exps []byte, onHost func(allreduce.Lane)) (engine.Sum, error) {
 	if err := d.before(Quantize); err != nil {
 		return nil, err
 	}
@@ -133,10 +144,19 @@ func (d *Device) Quantize(q allreduce.Quantizer, exps []byte, onHost func(allred
 	}
 	d.keeping = nil
 
-	return func() (allreduce.DeviceSum, func(), error) {
-		return allreduce.DeviceSum{Int32: sum}, func() { clear(sum) }, d.before(Download)
-	}, nil
+	return &deviceSum{device: d, values: sum}, nil
 }
+
+type deviceSum struct {
+	device *Device
+	values []int32
+}
+
+func (s *deviceSum) Download() (allreduce.DeviceSum, func(), error) {
+	return allreduce.DeviceSum{Int32: s.values}, func() { clear(s.values) }, s.device.before(Download)
+}
+
+func (s *deviceSum) Close() error { return nil }
 
 type pass struct {
 	device *Device
@@ -173,7 +193,7 @@ func (p *pass) Forward(bucket int) error {
 	for ; p.buckets <= bucket; p.buckets++ {
 		// Read the weights of this bucket, and prefetch those of the next.
 		endOfNextBucket := d.Buckets[min(p.buckets+2, d.Buckets.Count())]
-		p.weights = append(p.weights, d.Weights[len(p.weights):endOfNextBucket]...)
+		p.weights = append(p.weights, d.current()[len(p.weights):endOfNextBucket]...)
 
 		if err := d.before(Forward); err != nil {
 			return err

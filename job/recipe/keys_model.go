@@ -61,6 +61,13 @@ func modelKeys() []key {
 			remote:       anyValue,
 			trainingOnly: true,
 		},
+		{
+			name:            "offload_optimizer",
+			doc:             "[false where that is faster](../cluster/large-models.md#where-the-optimizer-state-is)",
+			remote:          anyValue,
+			trainingOnly:    true,
+			outsideIdentity: true,
+		},
 	}
 }
 

@@ -27,9 +27,10 @@ type Sum struct {
 }
 
 // SumBytes returns the size in bytes of each integer in a Sum over the given number of lanes.
-func SumBytes(q allreduce.Quantizer, lanes int) int { return sumType(q, lanes).Size() }
+func SumBytes(q allreduce.Quantizer, lanes int) int { return SumType(q, lanes).Size() }
 
-func sumType(q allreduce.Quantizer, lanes int) dtypes.DType {
+// SumType returns the narrowest type that holds the sum of the given number of lanes.
+func SumType(q allreduce.Quantizer, lanes int) dtypes.DType {
 	if int64(lanes)<<(q.Bits()-1) <= math.MaxInt16 {
 		return dtypes.Int16
 	}
@@ -40,9 +41,9 @@ func sumType(q allreduce.Quantizer, lanes int) dtypes.DType {
 // the shared exponent of each block, and noise each lane's key for stochastic rounding.
 //
 // A lane that was offloaded to the host is left out of the sum and passed to onHost, so that the caller can quantize
-// it there. On success, the caller must call Download on the result.
+// it there. On success, the caller must download or close the result.
 func Quantize(q allreduce.Quantizer, exps []byte, lanes []*Lane, noise []rng.Key, onHost func(allreduce.Lane)) (_ *Sum, err error) {
-	s := &Sum{quantizer: q, dtype: sumType(q, len(lanes))}
+	s := &Sum{quantizer: q, dtype: SumType(q, len(lanes))}
 
 	// Start with the newest lanes, which are the least likely to have been offloaded. Closing them frees device memory
 	// for the sum. After an error, the remaining lanes are only closed.
@@ -129,6 +130,17 @@ func (s *Sum) Download() (sum allreduce.DeviceSum, release func(), err error) {
 	}
 	return sum, release, errors.Join(err, backend.Free(s.values))
 }
+
+// SumOf returns a Sum that owns a buffer of integers, [blocks, allreduce.Block].
+func SumOf(values compute.Buffer) *Sum {
+	return &Sum{dtype: backend.ShapesOf([]compute.Buffer{values})[0].DType, values: values}
+}
+
+// Values returns the sum, [blocks, allreduce.Block], or nil if no lane was on the device. It is valid until Close is called.
+func (s *Sum) Values() compute.Buffer { return s.values }
+
+// Close frees the sum.
+func (s *Sum) Close() error { return backend.Free(s.values) }
 
 // SumLanes quantizes and adds all lanes, including offloaded ones, and stores the result in sum. It is meant for checks.
 func SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []*Lane, noise []rng.Key) error {

@@ -81,7 +81,7 @@ func (d *device) SelfTest() error {
 	if !bytes.Equal(got, d.expected) {
 		return fmt.Errorf("%w: the result is not the one from when the node started", engine.ErrWrongResults)
 	}
-	return nil
+	return d.testUpdate()
 }
 
 // runTestBatch returns the result of the shortest test batch.
@@ -147,7 +147,7 @@ func (d *device) evaluateClassifier(b *shard.Batch, yield func() error) (engine.
 	return result, nil
 }
 
-func (d *device) Quantize(q allreduce.Quantizer, exps []byte, onHost func(allreduce.Lane)) (engine.Download, error) {
+func (d *device) Quantize(q allreduce.Quantizer, exps []byte, onHost func(allreduce.Lane)) (engine.Sum, error) {
 	var lanes []*devicequant.Lane
 	var noise []rng.Key
 	for _, p := range d.keeping {
@@ -161,7 +161,7 @@ func (d *device) Quantize(q allreduce.Quantizer, exps []byte, onHost func(allred
 	if err != nil {
 		return nil, err
 	}
-	return sum.Download, nil
+	return sum, nil
 }
 
 // pass implements engine.Pass.

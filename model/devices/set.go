@@ -12,6 +12,7 @@ import (
 	"carillon/engine"
 	"carillon/job/tasks"
 	"carillon/model"
+	"carillon/model/devicestate"
 	"carillon/model/groups"
 	"carillon/objectives/grader"
 )
@@ -31,13 +32,15 @@ type Set struct {
 	objective   *groups.Objective // nil unless the loss compares several rows of an example
 	activations int64             // bytes of activations per lane; left at 0 if lanes never overlap in time
 	testBatch   TestBatch
-	freeMemory  func() // returns the garbage from loading the model to the OS; only its first call acts
+	lanes       int                 // those of the job
+	stateLayout *devicestate.Layout // nil unless the devices can keep the optimizer state
+	freeMemory  func()              // returns the garbage from loading the model to the OS; only its first call acts
 }
 
 // NewSet returns a set with one device for each session. The sessions must share one copy of the parameters on the
 // host, as those made by Model.NewSessionBeside do.
 func NewSet(sessions []*model.Session, o Options) (*Set, error) {
-	s := &Set{freeMemory: sync.OnceFunc(debug.FreeOSMemory)}
+	s := &Set{lanes: o.Settings.Lanes, freeMemory: sync.OnceFunc(debug.FreeOSMemory)}
 	first := sessions[0]
 	task := o.Settings.TaskType
 

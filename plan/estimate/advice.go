@@ -11,9 +11,9 @@ import (
 
 	"carillon/backend"
 	"carillon/job"
+	"carillon/model/steptime"
 	"carillon/plan"
 	"carillon/plan/memory"
-	"carillon/plan/steptime"
 )
 
 const (
@@ -183,10 +183,11 @@ func (j setup) kernelAdvice() string {
 
 // betterMachines holds the advice for each resource that can be the bottleneck of a step.
 var betterMachines = map[string]string{
-	steptime.Link:     "use a faster link, or fewer machines",
-	steptime.Sending:  "use more cores, or fewer machines",
-	steptime.Summing:  "use more cores",
-	steptime.Updating: "use more cores",
+	steptime.PeerCopies: "use GPUs with NVLink",
+	steptime.Link:       "use a faster link, or fewer machines",
+	steptime.Sending:    "use more cores, or fewer machines",
+	steptime.Summing:    "use more cores",
+	steptime.Updating:   "use more cores",
 }
 
 func (j setup) idleWarning() string {

@@ -13,8 +13,8 @@ import (
 	"carillon/backend"
 	"carillon/cluster/api"
 	"carillon/job"
+	"carillon/model/steptime"
 	"carillon/plan"
-	"carillon/plan/steptime"
 	"carillon/train/roster"
 )
 

@@ -18,8 +18,8 @@ import (
 	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
 	"carillon/job/recipe"
+	"carillon/model/steptime"
 	"carillon/plan"
-	"carillon/plan/steptime"
 	"carillon/run"
 )
 
@@ -51,6 +51,10 @@ var (
 	llama8B = workload{name: "8B", record: chatRecord, records: 5000, median: 160,
 		config: `{"model_type": "llama", "vocab_size": 128256, "hidden_size": 4096, "intermediate_size": 14336, "num_hidden_layers": 32,
 		"num_attention_heads": 32, "num_key_value_heads": 8, "max_position_embeddings": 8192, "tie_word_embeddings": false,
+		"torch_dtype": "bfloat16"}`}
+	llama70B = workload{name: "70B", record: chatRecord, records: 5000, median: 160,
+		config: `{"model_type": "llama", "vocab_size": 128256, "hidden_size": 8192, "intermediate_size": 28672, "num_hidden_layers": 80,
+		"num_attention_heads": 64, "num_key_value_heads": 8, "max_position_embeddings": 8192, "tie_word_embeddings": false,
 		"torch_dtype": "bfloat16"}`}
 )
 
@@ -144,7 +148,8 @@ func cellsOf(t *testing.T, p *plan.Plan, m steptime.Machines) []string {
 	s := j.memoryPlan
 	settings := fmt.Sprintf("%d x %d, rate %g, %g epochs, %v", s.Lanes, s.MicroBatchSize, s.LearningRate, s.NumEpochs, s.DeviceSettings())
 
-	node := s.Predict().Node
+	step := j.step()
+	node := j.memoryIn(step).Node
 	cells := []string{
 		fmt.Sprintf("%d %s", m.Count*m.Devices, m.Device.Name),
 		settings,
@@ -155,7 +160,6 @@ func cellsOf(t *testing.T, p *plan.Plan, m steptime.Machines) []string {
 		return append(cells, "does not fit", "", "", "")
 	}
 
-	step := j.step()
 	return append(cells,
 		humanize.Bytes(uint64(step.Copied)),
 		seconds(step.Seconds()),
@@ -206,5 +210,38 @@ func checkWarns(t *testing.T, warnings []string, want string) {
 	t.Helper()
 	if !strings.Contains(strings.Join(warnings, "\n"), want) {
 		t.Errorf("the warnings are %q, want %q", warnings, want)
+	}
+}
+
+func TestTheGPUsOfAMachineShareTheState(t *testing.T) {
+	testtool.Long(t)
+	p := llama8B.plan(t, "method=full")
+	e := estimate(t, p, machinesOf(t, 1, "8xA100-80GB", 96))
+	t.Logf("%v", e)
+
+	parameters := float64(p.Base.TrainableSize)
+	throughHost := e.Step.Copied / parameters
+	betweenGPUs := e.Step.PeerBytes / parameters / 7
+	if !e.Step.Placement.OnDevices || throughHost > 0.15 || betweenGPUs > 4.1 {
+		t.Errorf("%+v: %.3f bytes a parameter pass the host, and %.2f go to each further GPU", e.Step.Placement, throughHost, betweenGPUs)
+	}
+
+	if small := estimate(t, p, machinesOf(t, 1, "4xL4", 48)).Step.Placement; small.OnDevices || !strings.Contains(small.Why, "would need") {
+		t.Errorf("on four L4s: %+v", small)
+	}
+}
+
+func TestTheGPUsOfAMachineShareTheFrozenWeights(t *testing.T) {
+	testtool.Long(t)
+	p := llama70B.plan(t, "batch_size=32", "length_buckets=2048")
+
+	e := estimate(t, p, machinesOf(t, 1, "8xH100", 96))
+	t.Logf("%v", e)
+	if e.Step.Spread.Owned == 0 || e.Step.Offloaded > 0 {
+		t.Errorf("%+v, and %.0f bytes are offloaded", e.Step.Spread, e.Step.Offloaded)
+	}
+
+	if step := estimate(t, p, machinesOf(t, 1, "8xH100-PCIe", 96)).Step; step.Spread.Owned > 0 {
+		t.Errorf("without NVLink: %+v", step.Spread)
 	}
 }

@@ -11,9 +11,9 @@ import (
 	"math"
 
 	"carillon/job"
+	"carillon/model/steptime"
 	"carillon/plan"
 	"carillon/plan/memory"
-	"carillon/plan/steptime"
 )
 
 // Estimate is what a job needs on some machines.
@@ -48,11 +48,12 @@ func Of(p *plan.Plan, m steptime.Machines) (e Estimate, err error) {
 		return e, job.BadInput(err)
 	}
 
+	step := j.step()
 	spec := p.Spec
 	e = Estimate{
 		Machines: j.Machines,
-		Memory:   j.memoryPlan.Predict(),
-		Step:     j.step(),
+		Memory:   j.memoryIn(step),
+		Step:     step,
 		Steps:    p.Steps(),
 		Tokens:   int(j.tokens()),
 		Traffic:  traffic,

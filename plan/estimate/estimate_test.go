@@ -14,9 +14,9 @@ import (
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/model"
+	"carillon/model/steptime"
 	"carillon/plan"
 	"carillon/plan/memory"
-	"carillon/plan/steptime"
 	"carillon/run"
 )
 

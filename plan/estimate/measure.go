@@ -2,6 +2,7 @@ package estimate
 
 import (
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -10,7 +11,7 @@ import (
 	"carillon/job/rng"
 	"carillon/methods"
 	"carillon/model"
-	"carillon/plan/steptime"
+	"carillon/model/steptime"
 	"carillon/shard"
 )
 
@@ -25,21 +26,29 @@ type Lane struct {
 	Gradient               []float32
 }
 
-// MeasureLoRALane measures one lane of a causal language model on a device, with the job's longest batch.
+// MeasureLoRALane measures one lane of a causal language model on the first of some devices, with the job's longest batch. The frozen
+// weights are spread over all of them.
 //
 // It uses LoRA of rank 8, whatever the job's method is. This allows LoRA to be measured on a model with random weights
 // (reinit_weights). A recipe cannot ask for that, because it allows random weights only with method full.
-func MeasureLoRALane(device *backend.Backend, spec job.Spec) (l Lane, err error) {
+func MeasureLoRALane(devices []*backend.Backend, spec job.Spec) (l Lane, err error) {
 	settings := model.SettingsOf(spec)
 	settings.Method = "lora"
 	settings.LoRA = &job.LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{methods.AllLinear}}
 
-	m, err := model.Load(device, settings.BaseModel, settings.Options())
+	options := settings.Options()
+	options.SpreadLimit = math.MaxInt64
+	models, err := model.LoadOn(devices, settings.BaseModel, options)
 	if err != nil {
 		return l, err
 	}
-	defer func() { err = errors.Join(err, m.Close()) }()
+	defer func() {
+		for _, m := range models {
+			err = errors.Join(err, m.Close())
+		}
+	}()
 
+	device, m := devices[0], models[0]
 	s, err := m.NewSession(settings)
 	if err != nil {
 		return l, err

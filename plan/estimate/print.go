@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"carillon/plan/steptime"
+	"carillon/model/steptime"
 
 	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
@@ -19,11 +19,12 @@ func (e Estimate) String() string {
 	step := fmt.Sprintf("%s for %s tokens, limited by %s", seconds(e.Step.Seconds()), humanize.Comma(int64(e.Tokens)), e.Step.Limit())
 
 	lines := []struct{ label, text string }{
+		{"optimizer", e.placementText()},
 		{"a step", step},
 		{"  forward", phase(e.Step.Forward)},
 		{"  backward", phase(e.Step.Backward)},
 		{"devices busy", e.busyText()},
-		{"copied", humanize.Bytes(uint64(e.Step.Copied)) + " per step, between the hosts and their devices"},
+		{"copied", e.copiedText()},
 		{"sent", e.Traffic.String()},
 		{"a checkpoint", e.checkpointText()},
 		{"a notice", e.noticeText()},
@@ -42,6 +43,21 @@ func phase(p steptime.Phase) string {
 		texts = append(texts, r.Name+" "+seconds(r.Seconds))
 	}
 	return seconds(p.Seconds) + ": " + strings.Join(texts, "; ")
+}
+
+func (e Estimate) placementText() string {
+	if e.Step.Placement.OnDevices {
+		return "on the devices, because " + e.Step.Placement.Why
+	}
+	return "on the host, because " + e.Step.Placement.Why
+}
+
+func (e Estimate) copiedText() string {
+	text := humanize.Bytes(uint64(e.Step.Copied)) + " per step between the hosts and their devices"
+	if e.Step.PeerBytes > 0 {
+		text += ", and " + humanize.Bytes(uint64(e.Step.PeerBytes)) + " between the devices"
+	}
+	return text
 }
 
 func (e Estimate) checkpointText() string {
@@ -104,6 +120,8 @@ func (e Estimate) MarshalJSON() ([]byte, error) {
 		"seconds_per_step":      e.Step.Seconds(),
 		"bytes_sent_per_step":   e.Traffic.Bytes,
 		"bytes_copied_per_step": e.Step.Copied,
+		"peer_bytes_per_step":   e.Step.PeerBytes,
+		"optimizer_on_devices":  e.Step.Placement.OnDevices,
 		"device_utilization":    e.Step.Busy,
 		"hours":                 e.Hours(),
 		"cost":                  e.Cost(),

@@ -9,9 +9,9 @@ import (
 	"carillon/backend"
 	"carillon/model"
 	"carillon/model/cost"
+	"carillon/model/steptime"
 	"carillon/plan"
 	"carillon/plan/memory"
-	"carillon/plan/steptime"
 	"carillon/shard"
 )
 
@@ -125,4 +125,10 @@ func (j setup) step() steptime.Step {
 		Settings:     m.Settings,
 		DeviceMemory: m.DeviceMemory,
 	}, j.Machines)
+}
+
+// memoryIn returns the memory of a machine, with the optimizer state where a step has it.
+func (j setup) memoryIn(step steptime.Step) memory.Prediction {
+	j.memoryPlan.StateOnDevice = step.Placement.Bytes
+	return j.memoryPlan.Predict()
 }

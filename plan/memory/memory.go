@@ -14,6 +14,7 @@ import (
 	"carillon/cluster/node"
 	"carillon/job"
 	"carillon/model"
+	"carillon/model/steptime"
 	"carillon/train"
 )
 
@@ -92,9 +93,9 @@ func (j Plan) nodeMemory(nodes int) Node {
 
 	n := Node{
 		{Name: "program", Host: j.ProgramBytes()},
-		{Name: "frozen base weights", Device: m.Frozen, Hint: j.frozenHint()},
+		j.frozenItem(lanes),
 		{Name: "trained weights", Host: paramBytes + j.bf16Weights(), Device: j.deviceWeights(), Hint: smaller},
-		{Name: "optimizer moments", Host: 2 * paramBytes, Hint: smaller},
+		{Name: "optimizer state", Host: 2 * paramBytes, Device: j.StateOnDevice, Hint: smaller},
 		{
 			Name:   "gradients of " + english.Plural(lanes, "lane", ""),
 			Host:   j.gradientsOnHost(lanes),
@@ -121,6 +122,21 @@ func (j Plan) nodeMemory(nodes int) Node {
 	withoutProgram := n.Host() - j.ProgramBytes()
 	garbage := garbageFactor * float64(node.GCPercent(j.Base.TrainableSize)) / 100 * float64(withoutProgram)
 	return append(n, Item{Name: "garbage, at most", Host: int64(garbage)})
+}
+
+// frozenItem returns the memory of the frozen weights on a node with the given number of lanes. If they are spread over its devices,
+// the host keeps a copy, for when a device fails.
+func (j Plan) frozenItem(lanes int) Item {
+	m := j.Base.Memory
+	item := Item{Name: "frozen base weights", Device: m.Frozen, Hint: j.frozenHint()}
+
+	machine := steptime.Machines{Devices: j.Devices, Device: j.device}
+	if spread := steptime.SpreadOf(m, j.Settings, j.DeviceMemory, machine, lanes); spread.Owned > 0 {
+		item.Name += ", spread"
+		item.Host = m.Base
+		item.Device -= spread.Saved
+	}
+	return item
 }
 
 func (j Plan) frozenHint() string {
@@ -276,6 +292,12 @@ type Plan struct {
 	Devices      int    // devices per node; 0 means 1
 	DeviceMemory int64  // the bytes of each device that a node may use; 0 if unknown
 	Threads      int    // CPU threads per node, each of which runs one lane at a time; 0 means 1
+
+	// StateOnDevice is the optimizer state on each device, in bytes. It is for display, because a node keeps the state there only
+	// if it fits.
+	StateOnDevice int64
+
+	device steptime.Device
 }
 
 // NewPlan returns the memory plan of a job. The caller adds what it knows about the machine.
@@ -361,6 +383,7 @@ func (p Prediction) nodeHostBytes(n Node) int64 {
 func (j Plan) On(c backend.Choice, recorded *job.DeviceSettings) (_ Plan, err error) {
 	j.Kind = c.Kind
 	j.DeviceMemory = c.Memory
+	j.device = steptime.AssumedDevice(c)
 
 	if j.Settings, err = j.ForBackend(c, recorded); err != nil {
 		return j, job.BadInput(err)

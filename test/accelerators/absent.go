@@ -30,6 +30,11 @@ func (a *absent) BufferFromFlatData(_ compute.DeviceNum, _ any, shape shapes.Sha
 	return &buffer{shape: shape}, nil
 }
 
+// CopyFrom stands for a copy from another device.
+func (a *absent) CopyFrom(source compute.Buffer, _ compute.DeviceNum) (compute.Buffer, error) {
+	return &buffer{shape: source.(*buffer).shape}, nil
+}
+
 func (a *absent) Builder(name string) compute.Builder {
 	return builder{Builder: a.Backend.Builder(name), device: a}
 }

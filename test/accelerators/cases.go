@@ -32,6 +32,7 @@ var configs = map[string]string{
 	"llama35m": llama(32768, 1024, 256, 1, 16, 4, true),
 	"llama1b":  llama(128256, 2048, 8192, 16, 32, 8, true),
 	"llama8b":  llama(128256, 4096, 14336, 32, 32, 8, false),
+	"llama70b": llama(128256, 8192, 28672, 80, 64, 8, false),
 	"qwen30b-a3b": `{"model_type":"qwen3_moe","vocab_size":151936,"hidden_size":2048,"intermediate_size":6144,"num_hidden_layers":48,
 		"num_attention_heads":32,"head_dim":128,"max_position_embeddings":40960,"norm_topk_prob":true}`,
 	"gpt2-124m": `{"model_type":"gpt2","vocab_size":50257,"n_positions":1024,"n_embd":768,"n_layer":12,"n_head":12}`,
@@ -97,9 +98,10 @@ var sets = map[string][]string{
 		"bert-110m full 8x512 bf16",
 		"t5-220m lora 8x512 bf16",
 	},
+	"machine": {"llama8b full 4x512 bf16 checkpointing 8gpus", "llama70b lora 4x2048 bf16 checkpointing 8gpus"},
 }
 
-// options maps the optional words of a case to the recipe keys that they set. runCase handles eval and generate.
+// options maps the optional words of a case to the recipe keys that they set. runCase handles 8gpus, eval and generate.
 var options = map[string][]string{
 	"bf16":          {"bf16=true"},
 	"flash":         {"flash_attention=true"},
@@ -112,6 +114,7 @@ var options = map[string][]string{
 	"classes":       {"task_type=seq_cls", "labels=[no, yes]"},
 	"q32":           {"compression=q32"},
 	"8lanes":        {"lanes=8"},
+	"8gpus":         {},
 	"eval":          {},
 	"generate":      {},
 }

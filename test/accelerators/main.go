@@ -5,7 +5,7 @@
 // It fails if the compiler rejects a program, or if a program has a loop, or a float32 matmul in a bf16 job. It
 // prints the memory use, the bytes moved, and the time according to the roofline model.
 //
-//	accelerators [-targets l4,a100,h100,v5e] [-set short|tiny|real] [-yardstick DIR] [CASE...]
+//	accelerators [-targets l4,a100,h100,v5e] [-set short|tiny|real|machine] [-yardstick DIR] [CASE...]
 //
 // A case looks like "llama1b lora 1x2048 bf16 flash". Nothing runs on a device, so all times are estimates.
 package main
@@ -30,7 +30,7 @@ import (
 
 var (
 	names     = flag.String("targets", "l4,a100,h100", "the devices")
-	set       = flag.String("set", "tiny", "the cases, unless some are given: short, tiny or real")
+	set       = flag.String("set", "tiny", "the cases, unless some are given: short, tiny, real or machine")
 	out       = flag.String("out", "out/accelerators", "directory for the programs; those that are there are not compiled again")
 	yardstick = flag.String("yardstick", "", "measure the programs that yardstick.py has written to this directory, instead of any case")
 )
@@ -69,7 +69,7 @@ func runTarget(ctx context.Context, name string) error {
 		cases = sets[*set]
 	}
 	if i < 0 || len(cases) == 0 {
-		return fmt.Errorf("target %q, set %q: want l4, a100, h100 or v5e, and short, tiny or real", name, *set)
+		return fmt.Errorf("target %q, set %q: want l4, a100, h100 or v5e, and short, tiny, real or machine", name, *set)
 	}
 
 	t := targets[i]
@@ -105,13 +105,16 @@ func (c cost) String() string {
 
 func (r result) String() string {
 	excess := float64(r.predicted - r.peak)
-	text := fmt.Sprintf("%v, %2d programs, %2d downloads, %5.1f bytes copied a parameter; memory %6.3f GB, of which weights %6.3f; "+
+	text := fmt.Sprintf("%v, %2d programs, %2d downloads, %6.3f bytes copied a parameter; memory %6.3f GB, of which weights %6.3f; "+
 		"predicted %+5.1f %%, without weights %+5.1f %%",
 		r.cost, r.programs, r.downloads, r.copiedPerParam, float64(r.peak)/1e9, float64(r.weights)/1e9,
 		100*excess/float64(r.peak), 100*excess/float64(r.peak-r.weights))
 
 	if r.estimated > 0 {
 		text += fmt.Sprintf("; time from the graphs %+3.0f %%", 100*(r.estimated/r.seconds-1))
+	}
+	if r.peerBytes > 0 {
+		text += fmt.Sprintf("; %.2f GB from other devices", float64(r.peerBytes)/1e9)
 	}
 	if r.aliasedCache > 0 {
 		text += fmt.Sprintf("; %d bytes of the KV cache aliased", r.aliasedCache)

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	graphcost "carillon/model/cost"
-	"carillon/plan/steptime"
+	"carillon/model/steptime"
 )
 
 // cost is the estimated cost of running programs. It excludes transfers and waiting.

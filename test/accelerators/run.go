@@ -34,6 +34,7 @@ type result struct {
 	downloads      int64   // number of blocking copies from the device
 	aliasedCache   int64   // bytes of the KV cache that are updated in place
 	copiedPerParam float64 // bytes uploaded and downloaded per trainable parameter
+	peerBytes      int64   // bytes copied from other devices
 }
 
 // run holds the state of one case while it runs on the fake device.
@@ -42,6 +43,7 @@ type run struct {
 	device  *absent
 	backend *backend.Backend
 	session *model.Session
+	machine *machine // nil unless the case has eight devices
 }
 
 func newRun(t *target) *run {
@@ -107,11 +109,32 @@ func (r *run) load(t *target, words []string) (err error) {
 
 	options := model.SettingsOf(r.spec).Options()
 	options.NoValues = true
-	m, err := model.Load(r.backend, r.spec.BaseModel, options)
+
+	devices := []*backend.Backend{r.backend}
+	if slices.Contains(words, "8gpus") {
+		if err := r.newMachine(t); err != nil {
+			return err
+		}
+		devices = r.machine.devices
+		options.SpreadLimit = r.machine.spread.Limit
+	}
+
+	models, err := model.LoadOn(devices, r.spec.BaseModel, options)
 	if err != nil {
 		return err
 	}
-	r.session, err = m.NewSession(model.SettingsOf(r.spec))
+	if r.session, err = models[0].NewSession(model.SettingsOf(r.spec)); err != nil || r.machine == nil {
+		return err
+	}
+
+	// The first step uploads the weights, and is not measured.
+	if r.machine.plan.StateOnDevice > 0 {
+		if err := r.machine.loadState(r.session); err != nil {
+			return err
+		}
+	}
+	err = r.step()
+	r.device.cost = cost{}
 	return err
 }
 
@@ -141,6 +164,17 @@ func (r *run) measureStep() (res result, err error) {
 	after := r.backend.Offload().Stats()
 	res = result{cost: r.device.cost, weights: after.Used, peak: after.Peak, downloads: after.Downloads - before.Downloads}
 	res.copiedPerParam = float64(after.Up+after.Down-before.Up-before.Down) / float64(r.session.Size())
+	res.peerBytes = after.Peer - before.Peer
+
+	if r.machine != nil {
+		res.predicted = r.machine.plan.Predict().Node.Device()
+
+		const gradientBytes = 2.1 // for each parameter, if the state is on the host
+		if res.predicted < res.peak || res.copiedPerParam > gradientBytes {
+			return res, fmt.Errorf("%v; want at least the compiler's memory, and nothing offloaded", res)
+		}
+		return res, nil
+	}
 
 	facts, err := model.Inspect(model.SettingsOf(r.spec))
 	if err != nil {
@@ -169,7 +203,14 @@ func (r *run) measureStep() (res result, err error) {
 }
 
 // step computes the lanes' gradients bucket by bucket, as package train does.
-func (r *run) step() (err error) {
+func (r *run) step() error {
+	if err := r.gradient(); err != nil || !r.isSharded() {
+		return err
+	}
+	return r.machine.update()
+}
+
+func (r *run) gradient() (err error) {
 	lanes := make([]*model.Backward, r.spec.Lanes)
 	for i := range lanes {
 		if lanes[i], err = r.session.Start(r.input(), rng.Key{1, 2}); err != nil {
@@ -178,38 +219,52 @@ func (r *run) step() (err error) {
 		defer lanes[i].Close()
 	}
 
-	buckets := r.session.Buckets()
-	for bucket := buckets.Count() - 1; bucket >= 0; bucket-- {
-		if err := r.bucket(lanes, buckets.Size(bucket)); err != nil {
+	finish := nothing
+	for bucket := r.session.Buckets().Count() - 1; bucket >= 0; bucket-- {
+		if finish, err = r.bucket(lanes, bucket, finish); err != nil {
 			return err
 		}
 	}
-	return nil
+	return finish()
 }
 
-// bucket runs each lane's backward pass for the next gradient bucket, which has size parameters.
-func (r *run) bucket(lanes []*model.Backward, size int) (err error) {
+func (r *run) isSharded() bool { return r.machine != nil && r.machine.state != nil }
+
+func nothing() error { return nil }
+
+// bucket runs each lane's backward pass for a gradient bucket. finishPrevious and finish are what is left to do of the previous
+// bucket and of this one.
+func (r *run) bucket(lanes []*model.Backward, bucket int, finishPrevious func() error) (finish func() error, err error) {
 	if !r.session.QuantizesOnDevice() {
 		for _, lane := range lanes {
 			if _, err := lane.Next(func(int, []float32) {}); err != nil {
-				return err
+				return nil, err
 			}
 		}
-		return nil
+		return nothing, nil
 	}
 
 	kept := make([]*devicequant.Lane, len(lanes))
 	for i, lane := range lanes {
 		if kept[i], _, err = lane.Keep(); err != nil {
-			return err
+			return nil, err
 		}
+	}
+
+	if err := finishPrevious(); err != nil {
+		return nil, err
+	}
+	if r.isSharded() {
+		return r.machine.reduce(bucket, kept)
 	}
 
 	q, err := allreduce.NewQuantizer(allreduce.Codec(r.spec.Compression), len(lanes))
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return devicequant.SumLanes(q, make([]int32, size), make([]byte, allreduce.Blocks(size)), kept, make([]rng.Key, len(lanes)))
+
+	size := r.session.Buckets().Size(bucket)
+	return nothing, devicequant.SumLanes(q, make([]int32, size), make([]byte, allreduce.Blocks(size)), kept, make([]rng.Key, len(lanes)))
 }
 
 // input returns a batch in which every token has a loss.

@@ -13,7 +13,7 @@ import (
 
 	"carillon/backend"
 	"carillon/backend/xlaplugin"
-	"carillon/plan/steptime"
+	"carillon/model/steptime"
 )
 
 // target is a device that programs are compiled for.

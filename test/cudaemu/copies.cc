@@ -1,6 +1,7 @@
 // This file stands in for libcuda's copies and fills. As on a GPU, pinned memory is read or written when the stream gets there,
 // and other memory of the host before the call returns.
 #include <algorithm>
+#include <cstdlib>
 #include <cstring>
 
 #include "driver.h"
@@ -67,6 +68,9 @@ API int cuMemcpyDtoDAsync_v2(u64 to, u64 from, size_t size, Stream *stream) {
 }
 
 API int cuMemcpyPeerAsync(u64 to, Context * /*toContext*/, u64 from, Context * /*fromContext*/, size_t size, Stream *stream) {
+  if (getenv("CUDAEMU_PEER_ZEROS")) {  // as on a machine with a wrongly configured IOMMU
+    return enqueue(stream, fillWork(to, 0, 1, size));
+  }
   return enqueue(stream, copyWork(to, from, size));
 }
 

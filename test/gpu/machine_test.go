@@ -68,6 +68,16 @@ func firstGPUs(t *testing.T, n int) string {
 // onHost returns a machine that computes without a GPU, on the backend cpu or fakegpu.
 func onHost(t *testing.T, name string) machine { return machine{t: t, backend: name} }
 
+// withSmallBuckets returns the same machine with a program that treats a tiny model like a large one.
+func (m machine) withSmallBuckets() machine {
+	m.t.Helper()
+	path, err := buildSmallBuckets()
+	check(m.t, err)
+
+	m.program = path
+	return m
+}
+
 // with returns the same machine with further environment variables.
 func (m machine) with(env ...string) machine {
 	m.env = slices.Concat(m.env, env)

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"carillon/backend"
@@ -23,6 +24,8 @@ var (
 	emulated bool      // whether this machine lacks an NVIDIA GPU
 	emulator string    // the script that runs a command on emulated GPUs
 	realGPUs []realGPU // this machine's GPUs, if it has any
+
+	buildSmallBuckets func() (path string, err error) // builds that program on its first call
 )
 
 // realGPU is one of this machine's GPUs.
@@ -56,6 +59,11 @@ func TestMain(m *testing.M) {
 
 // setUp builds the program in dir unless -carillon names one. It installs the plugin, and finds the GPUs or builds the emulator.
 func setUp(dir string) (err error) {
+	buildSmallBuckets = sync.OnceValues(func() (string, error) {
+		path := filepath.Join(dir, "smallbuckets")
+		return path, runAloud("go", "build", "-o", path, "../../cmd/internal/cli/testdata/smallbuckets")
+	})
+
 	if *program == "" {
 		*program = filepath.Join(dir, "carillon")
 		if err := runAloud("go", "build", "-o", *program, "carillon/cmd/carillon"); err != nil {

@@ -3,7 +3,6 @@ package gpu
 import (
 	"encoding/json"
 	"os"
-	"path/filepath"
 	"testing"
 
 	"carillon/backend/offload"
@@ -17,13 +16,9 @@ func TestCopiesBesideProgramsChangeNoBit(t *testing.T) {
 	begin(t)
 	needBF16(t)
 
-	smallBuckets := filepath.Join(t.TempDir(), "carillon")
-	check(t, runAloud("go", "build", "-o", smallBuckets, "../../cmd/internal/cli/testdata/smallbuckets"))
-
 	j := newJob(t, tiny("llama", oneKeyHead, wide, `"num_hidden_layers": 4`), tasks.CausalLM, "method=full", "bf16=true", "max_steps=4")
 	train := func(m machine, flags ...string) outcome {
-		m.program = smallBuckets
-		return m.train(j, flags...)
+		return m.withSmallBuckets().train(j.with("offload_optimizer=true"), flags...)
 	}
 
 	traces := t.TempDir()

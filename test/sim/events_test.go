@@ -179,6 +179,10 @@ var machineEvents = []event{
 	{name: "a device fails", happen: func(l *life, m *machine) {
 		l.withNode(m, func(n *nodeProcess) { n.fault.CompareAndSwap(nil, fails) })
 	}},
+	{name: "one of the devices with the state fails, or spoils a copy", happen: func(l *life, m *machine) {
+		f := pick(l.random, secondFails, failsToDownload, spoilsSums, spoilsWeights)
+		l.withNode(m, func(n *nodeProcess) { n.fault.CompareAndSwap(nil, f) })
+	}},
 	{name: "a device fails its test", happen: func(l *life, m *machine) {
 		// A third wrong device could make the leader blame the job.
 		if l.wrongDevices < 2 {

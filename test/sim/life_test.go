@@ -242,7 +242,9 @@ func (l *life) otherKeys() string {
 	saveMinutes := pick(l.random, 0, 0.1, 10)
 	saveLimit := l.random.IntN(3)
 
-	return fmt.Sprintf("min_nodes: %d\nmax_nodes: %d\nnodes: %d\nalgorithm: %s\nsave_steps: %d\nsave_minutes: %v\nsave_total_limit: %d\n",
+	placement := pick(l.random, "", onDevices, onDevices, onDevices)
+
+	return placement + fmt.Sprintf("min_nodes: %d\nmax_nodes: %d\nnodes: %d\nalgorithm: %s\nsave_steps: %d\nsave_minutes: %v\nsave_total_limit: %d\n",
 		least, most, most, algorithm, saveSteps, saveMinutes, saveLimit)
 }
 

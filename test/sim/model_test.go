@@ -35,6 +35,12 @@ const (
 	failsToUpload fault = "the device fails after an update"
 	failsItsTest  fault = "the device gets its test batch wrong"
 	flipsABit     fault = "a bit of the weights flips"
+
+	// These faults concern a node that has its state on two devices.
+	secondFails     fault = "the second device fails"
+	failsToDownload fault = "the second device fails in a write-back"
+	spoilsSums      fault = "a copy of a sum is wrong"
+	spoilsWeights   fault = "a copy of the weights is wrong"
 )
 
 var errToyFails = errors.New("the toy fails")
@@ -47,7 +53,8 @@ type toy struct {
 }
 
 // newModel returns a node's model. With method full, the gradient has three buckets. With bf16, the model behaves
-// like a large one on a GPU: the device quantizes, and the forward pass overlaps with an update that takes time.
+// like a large one on a GPU: the device quantizes, and the forward pass overlaps with an update that takes time. If the
+// recipe also sets offload_optimizer, the node has two devices, which can keep the state.
 func newModel(n *nodeProcess, spec job.Spec) *node.Model {
 	m := &toy{node: n, spec: spec}
 	m.Device = enginetest.Device{Buckets: engine.Buckets{0, modelSize}, Before: m.before, Weights: m.Weights()}
@@ -55,7 +62,16 @@ func newModel(n *nodeProcess, spec job.Spec) *node.Model {
 		m.Buckets = engine.Buckets{0, 256, 400, modelSize}
 	}
 
+	m.Kind = func() uint64 { return uint64(crc32.ChecksumIEEE([]byte(n.machine.fingerprint()))) }
 	model := enginetest.Model(m.Buckets, m)
+
+	var sharding train.Sharding
+	if spec.BF16 != nil && spec.OffloadOptimizer != nil {
+		s := newToySharding(m)
+		model = enginetest.Model(m.Buckets, m, s.second)
+		sharding = s
+	}
+
 	if spec.TaskType.HasGroups() {
 		m.Width = 2
 		model.BatchLoss = &engine.BatchLoss{Width: m.Width, Compute: batchLoss}
@@ -66,8 +82,8 @@ func newModel(n *nodeProcess, spec job.Spec) *node.Model {
 		model.Convert = m.convert
 	}
 
-	m.Kind = func() uint64 { return uint64(crc32.ChecksumIEEE([]byte(n.machine.fingerprint()))) }
 	return &node.Model{
+		Sharding:    sharding,
 		Model:       model,
 		Loaded:      m,
 		Params:      []train.Param{{Name: "w", Size: modelSize, Decay: true}},

@@ -44,6 +44,12 @@ micro_batch_size: 2
 learning_rate: 0.01
 `
 
+// shardedKeys are those of a job that may keep its state on the devices. Its undisturbed run does not.
+const (
+	shardedKeys      = "method: full\nbf16: true\nmax_steps: 32\neval_steps: 8\nload_best_model_at_end: true\n"
+	shardedEvalSteps = 8
+)
+
 // Each of these recipes has an undisturbed run. In plain, max_steps is not a multiple of eval_steps, so the job
 // has both periodic evaluations and a separate final one.
 var (
@@ -54,14 +60,16 @@ var (
 		name: "early stopping",
 		keys: "method: full\nmax_steps: 40\neval_steps: 3\nload_best_model_at_end: true\nearly_stopping_patience: 3\n",
 	}
-	streamed = &toyJob{name: "streamed", keys: "method: full\nbf16: true\nmax_steps: 24\neval_steps: 7\n"}
-	gathered = &toyJob{name: "gathered", keys: "task_type: embedding\nmethod: lora\nmax_steps: 20\neval_steps: 7\n"}
-	long     = &toyJob{name: "long", keys: "method: lora\nmax_steps: 200\neval_steps: 0\n"}
-	wide     = &toyJob{name: "wide", keys: "method: lora\nmax_steps: 200\neval_steps: 0\nlanes: 12\n"}
+	streamed       = &toyJob{name: "streamed", keys: "method: full\nbf16: true\nmax_steps: 24\neval_steps: 7\n"}
+	sharded        = &toyJob{name: "sharded", keys: shardedKeys}
+	shardedPatient = &toyJob{name: "sharded, with early stopping", keys: shardedKeys + "early_stopping_patience: 2\n"}
+	gathered       = &toyJob{name: "gathered", keys: "task_type: embedding\nmethod: lora\nmax_steps: 20\neval_steps: 7\n"}
+	long           = &toyJob{name: "long", keys: "method: lora\nmax_steps: 200\neval_steps: 0\n"}
+	wide           = &toyJob{name: "wide", keys: "method: lora\nmax_steps: 200\neval_steps: 0\nlanes: 12\n"}
 
 	// Lives use only the shortest recipes.
-	shortest = []*toyJob{plain, bucketed, best, patient, gathered, streamed}
-	recipes  = append(slices.Clip(shortest), long, wide)
+	shortest = []*toyJob{plain, bucketed, best, patient, gathered, streamed, sharded, sharded, shardedPatient}
+	recipes  = append(slices.Compact(slices.Clone(shortest)), long, wide)
 )
 
 // TestMain builds the datasets, and creates the cache directory that all nodes share.

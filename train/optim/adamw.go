@@ -52,7 +52,7 @@ type constants struct {
 
 // update holds the scalars of one optimizer step, from which forGroup derives the constants of each parameter group.
 type update struct {
-	constants         // factors for elements that are in no group
+	constants         // without keep and step
 	lr, decay float64 // lr and λ
 	bias      float64 // 1-β1ᵗ
 }
@@ -69,9 +69,6 @@ func (a *AdamW) newUpdate(updates uint64, lr, clip float64) update {
 		root: float32(math.Sqrt(1 - power(a.Beta2, t))),
 		eps:  float32(a.Epsilon),
 	}
-
-	// Fill in keep and step, for elements without weight decay or a learning rate of their own.
-	u.constants = u.forGroup(ParamGroup{})
 	return u
 }
 
@@ -110,15 +107,16 @@ func power(x float64, n uint64) float64 {
 func (a *AdamW) Updater(w, m, v []float32, updates uint64, lr, clip float64) func(first int, g []float32) {
 	u := a.newUpdate(updates, lr, clip)
 	return func(first int, g []float32) {
-		a.eachGroup(u, first, first+len(g), func(c constants, from, to int) {
-			c.apply(w[first:], g, m[first:], v[first:], from-first, to-first)
+		a.eachGroup(first, first+len(g), func(group ParamGroup) {
+			c := u.forGroup(group)
+			c.apply(w[first:], g, m[first:], v[first:], group.From-first, group.To-first)
 		})
 	}
 }
 
-// eachGroup splits [from, to) at the boundaries of the parameter groups, and calls fn with each part and its
-// constants. A part may be empty.
-func (a *AdamW) eachGroup(u update, from, to int, fn func(c constants, from, to int)) {
+// eachGroup splits [from, to) at the boundaries of the parameter groups, and calls fn with each part. Elements that are in no
+// group come as a group without weight decay.
+func (a *AdamW) eachGroup(from, to int, fn func(ParamGroup)) {
 	first := sort.Search(len(a.Groups), func(i int) bool { return a.Groups[i].To > from })
 
 	at := from
@@ -126,14 +124,19 @@ func (a *AdamW) eachGroup(u update, from, to int, fn func(c constants, from, to 
 		if group.From >= to {
 			break
 		}
+		if at < group.From {
+			fn(ParamGroup{From: at, To: group.From})
+		}
 
-		groupFrom := max(at, group.From)
-		groupTo := min(to, group.To)
-		fn(u.constants, at, groupFrom) // the elements before the group, which are in none
-		fn(u.forGroup(group), groupFrom, groupTo)
-		at = groupTo
+		group.From = max(at, group.From)
+		group.To = min(to, group.To)
+		fn(group)
+		at = group.To
 	}
-	fn(u.constants, at, to)
+
+	if at < to {
+		fn(ParamGroup{From: at, To: to})
+	}
 }
 
 // apply updates the elements [from, to). Parameters without weight decay need no special case, because c.keep is 1

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
-	"carillon/plan/steptime"
+	"carillon/model/steptime"
 	"carillon/run"
 )
 

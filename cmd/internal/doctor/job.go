@@ -50,6 +50,8 @@ type testJob struct {
 	dir    string // temporary directory for the inputs and the runs
 	digest string // digest of the first run
 	keep   bool   // whether to keep dir, because a run has failed
+
+	canShard bool // whether the job is large enough to keep its optimizer state on the devices
 }
 
 func (d *doctor) testTraining(ctx context.Context, c backend.Choice, o Options) {
@@ -100,6 +102,10 @@ func (d *doctor) trainTwice(ctx context.Context, j *testJob) bool {
 		return false
 	}
 	j.digest = first.digest
+	if first.placement != "" {
+		d.say("placement", first.placement)
+	}
+	j.canShard = first.placement != "" && j.choice.Kind != backend.TPU
 
 	second, err := d.train(ctx, j, "second", nil)
 	if !d.check("second run", second.String(), err) {
@@ -117,19 +123,21 @@ type result struct {
 	digest          string
 	loss            float64
 	tokensPerSecond float64 // median over the steps
+	placement       string  // where the node has kept the optimizer state, and why; "" if it had no choice
 }
 
 func (r result) String() string {
 	return fmt.Sprintf("digest %.16s, loss %.4f, %.0f tokens/s", r.digest, r.loss, r.tokensPerSecond)
 }
 
-// train runs the test job on the given devices, or on all if devices is nil. Training happens in child processes.
+// train runs the test job on the given devices, or on all if devices is nil, with changes to its recipe. Training happens
+// in child processes.
 // Export and evaluation are skipped, because they would open a device in this process too.
-func (d *doctor) train(ctx context.Context, j *testJob, name string, devices []int) (result, error) {
+func (d *doctor) train(ctx context.Context, j *testJob, name string, devices []int, changes ...string) (result, error) {
 	env := carillon.Env{Backend: j.choice.Name, Devices: devices, Offline: d.env.Offline}
 	d.env.Progress("training", 0, 0)
 
-	p, err := j.plan(ctx, env, name)
+	p, err := j.plan(ctx, env, name, changes...)
 	if err != nil {
 		return result{}, err
 	}
@@ -157,7 +165,7 @@ func resultOf(r *carillon.Run) (result, error) {
 	slices.Sort(speeds)
 
 	last := curve[len(curve)-1]
-	return result{digest: last.Digest, loss: last.Loss, tokensPerSecond: speeds[len(speeds)/2]}, nil
+	return result{digest: last.Digest, loss: last.Loss, placement: r.Placement, tokensPerSecond: speeds[len(speeds)/2]}, nil
 }
 
 // plan plans a run of the test job in the named subdirectory, with changes to its recipe.

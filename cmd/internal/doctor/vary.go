@@ -2,13 +2,16 @@ package doctor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
+	"strings"
 
 	"carillon"
 	"carillon/backend"
 	"carillon/cluster/node"
 	"carillon/internal/durable"
+	"carillon/train"
 )
 
 // withGraphs is the flag that turns CUDA graphs on, for the kinds of kernel that XLA captures by default.
@@ -20,6 +23,9 @@ type variation struct {
 	applies bool
 	devices []int
 	env     map[string]string
+	changes []string // to the recipe
+
+	isSharded bool // whether the optimizer state must be on the devices
 }
 
 // vary trains the test job with each variation that applies, and compares the digest with that of the first run.
@@ -34,6 +40,8 @@ func (d *doctor) vary(ctx context.Context, j *testJob) {
 	flags := backend.UserFlags() + " " + withGraphs
 	variations := []variation{
 		{name: "one device", applies: len(c.Devices) > 1, devices: c.Devices[:1]},
+		{name: "state on host", applies: j.canShard, changes: []string{"offload_optimizer=true"}},
+		{name: "state on devices", applies: j.canShard, changes: []string{"offload_optimizer=false"}, isSharded: true},
 		{name: "offloading", applies: canOffload, env: map[string]string{backend.MemoryEnv: fmt.Sprint(memoryLimit)}},
 		{name: "CUDA graphs", applies: c.Kind == backend.CUDA, env: map[string]string{backend.FlagsEnv: flags}},
 	}
@@ -44,11 +52,14 @@ func (d *doctor) vary(ctx context.Context, j *testJob) {
 		}
 
 		restore := setEnv(v.env)
-		r, err := d.train(ctx, j, v.name, v.devices)
+		r, err := d.train(ctx, j, v.name, v.devices, v.changes...)
 		restore()
 
 		if err == nil && r.digest != j.digest {
 			err = fmt.Errorf("%v, but the first run had the digest %.16s", r, j.digest)
+		}
+		if err == nil && v.isSharded && !strings.HasPrefix(r.placement, train.OnDevicesText) {
+			err = errors.New(r.placement)
 		}
 		if !d.check(v.name, r.String(), err) {
 			j.keep = true

@@ -31,7 +31,9 @@ type Device struct {
 	Kind          string  // the backend that drives it: backend.CUDA or backend.TPU
 	Memory        float64 // bytes
 	BF16, Float32 float64 // peak FLOP/s; Float32 is the rate without tensor cores, because TF32 is off
+	Float64       float64 // peak FLOP/s without tensor cores; 0 if the device has no float64
 	Bandwidth     float64 // memory bandwidth in bytes per second
+	NVLink        bool    // whether NVLink connects it to the machine's other devices; otherwise PCIe does
 }
 
 // H100 is NVIDIA's H100 SXM.
@@ -41,24 +43,39 @@ var H100 = Device{
 	Memory:    80e9,
 	BF16:      989e12,
 	Float32:   67e12,
+	Float64:   34e12,
 	Bandwidth: 3350e9,
+	NVLink:    true,
 }
+
+var l4 = Device{Name: "L4", Kind: backend.CUDA, Memory: 24e9, BF16: 121e12, Float32: 30e12, Float64: 0.47e12, Bandwidth: 300e9}
 
 // knownDevices lists the devices that ParseDevices accepts.
 var knownDevices = []Device{
-	{Name: "A10", Kind: backend.CUDA, Memory: 24e9, BF16: 125e12, Float32: 31e12, Bandwidth: 600e9},
-	{Name: "A10G", Kind: backend.CUDA, Memory: 24e9, BF16: 70e12, Float32: 31e12, Bandwidth: 600e9},
-	{Name: "A100-40GB", Kind: backend.CUDA, Memory: 40e9, BF16: 312e12, Float32: 19.5e12, Bandwidth: 1555e9},
-	{Name: "A100-80GB", Kind: backend.CUDA, Memory: 80e9, BF16: 312e12, Float32: 19.5e12, Bandwidth: 2039e9},
+	{Name: "A10", Kind: backend.CUDA, Memory: 24e9, BF16: 125e12, Float32: 31e12, Float64: 0.49e12, Bandwidth: 600e9},
+	{Name: "A10G", Kind: backend.CUDA, Memory: 24e9, BF16: 70e12, Float32: 31e12, Float64: 0.49e12, Bandwidth: 600e9},
+	{Name: "A100-40GB", Kind: backend.CUDA, Memory: 40e9, BF16: 312e12, Float32: 19.5e12, Float64: 9.7e12, Bandwidth: 1555e9, NVLink: true},
+	{Name: "A100-80GB", Kind: backend.CUDA, Memory: 80e9, BF16: 312e12, Float32: 19.5e12, Float64: 9.7e12, Bandwidth: 2039e9, NVLink: true},
+	{Name: "A100-40GB-PCIe", Kind: backend.CUDA, Memory: 40e9, BF16: 312e12, Float32: 19.5e12, Float64: 9.7e12, Bandwidth: 1555e9},
+	{Name: "A100-80GB-PCIe", Kind: backend.CUDA, Memory: 80e9, BF16: 312e12, Float32: 19.5e12, Float64: 9.7e12, Bandwidth: 1935e9},
 	H100,
-	{Name: "H200", Kind: backend.CUDA, Memory: 141e9, BF16: 989e12, Float32: 67e12, Bandwidth: 4800e9},
-	{Name: "L4", Kind: backend.CUDA, Memory: 24e9, BF16: 121e12, Float32: 30e12, Bandwidth: 300e9},
-	{Name: "L40S", Kind: backend.CUDA, Memory: 48e9, BF16: 362e12, Float32: 91e12, Bandwidth: 864e9},
-	{Name: "RTX4090", Kind: backend.CUDA, Memory: 24e9, BF16: 165e12, Float32: 82e12, Bandwidth: 1008e9},
+	{Name: "H100-PCIe", Kind: backend.CUDA, Memory: 80e9, BF16: 756e12, Float32: 51e12, Float64: 26e12, Bandwidth: 2000e9},
+	{Name: "H200", Kind: backend.CUDA, Memory: 141e9, BF16: 989e12, Float32: 67e12, Float64: 34e12, Bandwidth: 4800e9, NVLink: true},
+	l4,
+	{Name: "L40S", Kind: backend.CUDA, Memory: 48e9, BF16: 362e12, Float32: 91e12, Float64: 1.4e12, Bandwidth: 864e9},
+	{Name: "RTX4090", Kind: backend.CUDA, Memory: 24e9, BF16: 165e12, Float32: 82e12, Float64: 1.3e12, Bandwidth: 1008e9},
 	// A T4 has no bfloat16 units, so it multiplies such numbers at its float32 rate.
-	{Name: "T4", Kind: backend.CUDA, Memory: 16e9, BF16: 8.1e12, Float32: 8.1e12, Bandwidth: 320e9},
+	{Name: "T4", Kind: backend.CUDA, Memory: 16e9, BF16: 8.1e12, Float32: 8.1e12, Float64: 0.25e12, Bandwidth: 320e9},
 	// A TPU computes a float32 matmul as six bfloat16 matmuls, so its float32 rate is a sixth of its bfloat16 rate.
 	{Name: "v5e", Kind: backend.TPU, Memory: 16e9, BF16: 197e12, Float32: 197e12 / 6, Bandwidth: 819e9},
+}
+
+// PeerRate returns the bytes per second that the device is assumed to send to the machine's other devices.
+func (d Device) PeerRate() float64 {
+	if d.NVLink {
+		return nvLinkRate
+	}
+	return CopyRate
 }
 
 // launchSeconds is the time for starting a kernel.
@@ -92,11 +109,19 @@ func ParseDevices(text string) (count int, d Device, err error) {
 	return count, knownDevices[i], nil
 }
 
-// DeviceOf finds the known device in a product name, such as "NVIDIA H100 80GB HBM3". If the device comes with several
-// memory sizes, DeviceOf returns the variant that is closest to memory, which is in bytes.
+// DeviceOf finds the known device in a product name, such as "NVIDIA H100 80GB HBM3". If the device comes in several variants,
+// DeviceOf returns one with the same connector, and among those the closest to memory, which is in bytes.
 func DeviceOf(model string, memory int64) (found Device, ok bool) {
 	words := strings.FieldsFunc(strings.ReplaceAll(model, "RTX ", "RTX"), func(r rune) bool { return r == ' ' || r == '-' })
-	distance := func(d Device) float64 { return math.Abs(d.Memory - float64(memory)) }
+	isPCIe := slices.ContainsFunc(words, func(word string) bool { return strings.EqualFold(word, "PCIe") })
+
+	distance := func(d Device) float64 {
+		const otherConnector = 1e15
+		if d.NVLink == isPCIe {
+			return otherConnector
+		}
+		return math.Abs(d.Memory - float64(memory))
+	}
 
 	for _, d := range knownDevices {
 		name, _, _ := strings.Cut(d.Name, "-")
@@ -107,6 +132,22 @@ func DeviceOf(model string, memory int64) (found Device, ok bool) {
 		}
 	}
 	return found, ok
+}
+
+// AssumedDevice returns the data sheet by which a node decides where to keep its state and its weights. An unknown GPU counts as an
+// L4, which is slow and has no NVLink, and the fake GPU as an H100.
+func AssumedDevice(c backend.Choice) Device {
+	d, isKnown := DeviceOf(c.Device, c.NominalMemory)
+	switch {
+	case isKnown:
+	case c.Kind == backend.FakeGPU:
+		d = H100
+	default:
+		d = l4
+	}
+
+	d.Kind = c.Kind
+	return d
 }
 
 // DeviceNames lists the names that ParseDevices accepts.

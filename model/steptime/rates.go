@@ -12,8 +12,10 @@ import (
 // These values are assumptions about machines that we have not measured (docs/cluster/large-models.md).
 const (
 	RooflineFraction = 0.7   // kernels run at this fraction of the speed that Device.Roofline allows
-	copyRate         = 10e9  // bytes per second between the host and each device, from unpinned memory
-	waitSeconds      = 1e-4  // a device's idle time after each program, until the host has started the next
+	CopyRate         = 10e9  // bytes per second between the host and each device, from unpinned memory
+	nvLinkRate       = 210e9 // bytes per second that a device sends over NVLink: 70 % of an A100's 300e9
+	copySeconds      = 2e-5  // the time to start a copy between two devices
+	WaitSeconds      = 1e-4  // a device's idle time after each program, until the host has started the next
 	linkFraction     = 0.9   // the fraction of a link's bits that carry data
 	memoryRate       = 2e9   // bytes per second of host memory bandwidth per core, counting at least 25 cores
 	maxSendRate      = 3.6e9 // bytes per second that a machine can send on all its all-reduce connections
@@ -26,15 +28,15 @@ type hostWork struct {
 	bytes   float64 // memory traffic, both reads and writes
 }
 
-// The time of snapshotWork is assumed. The others were measured: quantizeWork and sendWork on an AMD Zen 4, and the
-// rest as docs/results.md#host-work describes.
+// The time of snapshotWork is assumed. The others were measured: quantizeWork and sendWork on an AMD EPYC with Zen 4 cores, and the
+// rest on one with Zen 5 cores (docs/results.md#host-work).
 var (
-	quantizeWork = hostWork{seconds: 1.1e-9, bytes: 12}  // quantizing one lane's gradient
-	addWork      = hostWork{seconds: 0.5e-9, bytes: 2.5} // adding one device's quantized gradient
-	packWork     = hostWork{seconds: 7.4e-9, bytes: 18}  // requantizing, bit packing and the gradient norm
-	updateWork   = hostWork{seconds: 16e-9, bytes: 28}   // unpacking, AdamW, the hashes and the conversion to bfloat16
-	sendWork     = hostWork{seconds: 5e-9}               // sending one byte over TLS
-	snapshotWork = hostWork{seconds: 1.5e-9, bytes: 12}  // hashing the state for a checkpoint, or copying it
+	quantizeWork = hostWork{seconds: 1.1e-9, bytes: 12}   // quantizing one lane's gradient
+	addWork      = hostWork{seconds: 0.11e-9, bytes: 2.5} // adding one device's quantized gradient
+	packWork     = hostWork{seconds: 1.2e-9, bytes: 18}   // requantizing, bit packing and the gradient norm
+	updateWork   = hostWork{seconds: 1.5e-9, bytes: 28}   // unpacking, AdamW, the checksums and the conversion to bfloat16
+	sendWork     = hostWork{seconds: 5e-9}                // sending one byte over TLS
+	snapshotWork = hostWork{seconds: 1.5e-9, bytes: 24}   // hashing and checking the state for a checkpoint, or copying it
 )
 
 // rates holds the speeds from which the time of a step is computed. Machines.rates derives them, and tests set their own.
@@ -45,6 +47,10 @@ type rates struct {
 	program float64                   // the seconds for which a device idles after each compiled program
 	copy    float64                   // bytes per second between the host and each device
 
+	peer        float64 // bytes per second that a device sends to the others
+	peerCopy    float64 // the seconds to start one such copy
+	float64Cost float64 // the time of a float64 operation, as a multiple of that of a float32 operation
+
 	cores              float64
 	memory, link, send float64 // bytes per second of the host's memory, its network link, and its all-reduce connections
 	update             float64 // the seconds that the optimizer update takes per parameter
@@ -52,15 +58,18 @@ type rates struct {
 
 func (m Machines) rates() rates {
 	r := rates{
-		machines: m.Count,
-		devices:  m.Devices,
-		kernel:   func(k cost.Kernel) float64 { return m.Device.Roofline(k) / RooflineFraction },
-		program:  waitSeconds,
-		copy:     copyRate,
-		cores:    float64(m.Cores),
-		memory:   memoryRate * float64(max(25, m.Cores)),
-		link:     linkFraction * m.Link / 8,
-		send:     maxSendRate,
+		machines:    m.Count,
+		devices:     m.Devices,
+		kernel:      func(k cost.Kernel) float64 { return m.Device.Roofline(k) / RooflineFraction },
+		program:     WaitSeconds,
+		copy:        CopyRate,
+		peer:        m.Device.PeerRate(),
+		peerCopy:    copySeconds,
+		float64Cost: m.Device.Float32 / m.Device.Float64,
+		cores:       float64(m.Cores),
+		memory:      memoryRate * float64(max(25, m.Cores)),
+		link:        linkFraction * m.Link / 8,
+		send:        maxSendRate,
 	}
 	r.update = r.host(updateWork, 1)
 	return r
@@ -81,6 +90,11 @@ func (r rates) device(w cost.Work) float64 {
 	return seconds
 }
 
+// smallProgram returns the seconds of a program that is limited by the bytes that it reads and writes.
+func (r rates) smallProgram(bytes float64) float64 {
+	return r.program + r.kernel(cost.Kernel{Bytes: bytes})
+}
+
 // stages are the seconds that one gradient bucket takes in each stage of a step, for all lanes.
 type stages struct {
 	// The host runs the optimizer (update) and copies the new weights to a device (upload), which then runs the
@@ -94,6 +108,13 @@ type stages struct {
 	// The all-reduce takes time on the network (link), on the cores that send the messages (send), and on the cores
 	// that encode the gradient (pack).
 	link, send, pack float64
+
+	// With the state on the devices, they also add up the sums (reduce) after they have exchanged their slices (scatter). They
+	// run the optimizer (deviceUpdate), exchange the new weights (gather), and put them together (assemble).
+	reduce, scatter                float64
+	deviceUpdate, gather, assemble float64
+	uploadSum                      float64 // copying the result of an all-reduce to a device
+	peerBytes                      float64 // not a time: the bytes that a device receives from the others
 }
 
 // stages returns the times of bucket i on a device that runs the given lanes.
@@ -114,7 +135,7 @@ func (r rates) stages(j Job, i int, onDevice []lane) stages {
 		// and converts them to the precision of the weights. The second finds the exponent by which each block of values
 		// is scaled. The third quantizes the gradient and adds it to the device's sum. The time of each program is
 		// estimated from the bytes that it reads and writes.
-		program := func(bytes float64) float64 { return r.program + r.kernel(cost.Kernel{Bytes: bytes}) }
+		program := r.smallProgram
 		gradient := float64(b.WeightBytes)
 		sum := size * float64(devicequant.SumBytes(j.Quantizer, int(lanes)))
 
@@ -133,7 +154,64 @@ func (r rates) stages(j Job, i int, onDevice []lane) stages {
 		s.link = sent / r.link
 		s.send = max(sent/r.send, r.host(sendWork, sent))
 	}
+
+	if j.stateOnDevices {
+		r.moveToDevices(&s, j, b, len(onDevice))
+	}
 	return s
+}
+
+// deviceWork is what a program of package devicestate costs for each parameter of a slice.
+type deviceWork struct {
+	bytes    float64 // memory traffic, as XLA compiles it
+	float64s float64 // float64 instructions
+}
+
+var (
+	finishOnDevice = deviceWork{bytes: 14, float64s: 16} // requantizing, and the gradient norm
+	updateOnDevice = deviceWork{bytes: 60, float64s: 52} // AdamW and the checksums
+)
+
+func (r rates) sliceProgram(w deviceWork, parameters float64) float64 {
+	const flopsPerInstruction = 2 // Data sheets count a fused multiply-add twice.
+	return r.program + r.kernel(cost.Kernel{
+		Bytes: w.bytes * parameters,
+		FLOPs: flopsPerInstruction * w.float64s * r.float64Cost * parameters,
+	})
+}
+
+// moveToDevices changes a bucket's stages to those of package devicestate, for a device with the given number of lanes.
+func (r rates) moveToDevices(s *stages, j Job, b cost.Bucket, lanes int) {
+	owners := float64(r.devices)
+	size := float64(b.Parameters)
+	slice := size / owners
+
+	weights := float64(b.WeightBytes)
+	ownSum := size * float64(devicequant.SumBytes(j.Quantizer, lanes))
+	sliceSum := slice * float64(devicequant.SumBytes(j.Quantizer, j.Settings.Lanes))
+	exchange := func(bytes float64) float64 { return (owners - 1) * (bytes/owners/r.peer + r.peerCopy) }
+
+	// Each of the programs that split, add, cut and assemble reads its input a second time for the checksum.
+	s.reduce = r.smallProgram(3*ownSum) + r.smallProgram(2*ownSum+sliceSum)
+	s.scatter = exchange(ownSum)
+	s.deviceUpdate = r.sliceProgram(updateOnDevice, slice) + r.smallProgram(4*slice+2*weights/owners)
+	s.gather = exchange(weights)
+	s.assemble = r.smallProgram(3 * weights)
+	s.peerBytes = (ownSum + weights) * (owners - 1) / owners
+	s.update = 0
+	s.upload = 0
+
+	if min(r.machines, j.lanes()) > 1 {
+		s.download = sliceSum / r.copy
+		s.uploadSum = s.download
+		s.add = r.host(addWork, size)
+		s.pack += r.host(addWork, size) // narrowing the result
+	} else {
+		s.reduce += r.sliceProgram(finishOnDevice, slice)
+		s.download = 8 * slice / allreduce.Block / r.copy // the squares of each block
+		s.add = 0
+		s.pack = 0
+	}
 }
 
 // usualShare returns the typical traffic of a dense gradient, as a fraction of allreduce.MaxBytesSent.

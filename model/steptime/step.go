@@ -24,6 +24,30 @@ type Job struct {
 	Memory       model.Memory
 	Settings     model.Settings
 	DeviceMemory int64 // the usable bytes of a device; 0 means no limit
+
+	// Of sets these fields.
+	stateOnDevices bool
+	spread         Spread
+}
+
+// NewJob returns a job for a kind of backend, whose one step has the longest rows in every lane.
+func NewJob(kind string, settings model.Settings, memory model.Memory, deviceMemory int64) (j Job, err error) {
+	j = Job{Memory: memory, Settings: settings, DeviceMemory: deviceMemory}
+
+	if j.Quantizer, err = allreduce.NewQuantizer(allreduce.Codec(settings.Compression), settings.Lanes); err != nil {
+		return j, err
+	}
+	if j.Algorithm, err = allreduce.ParseAlgorithm(settings.Algorithm); err != nil {
+		return j, err
+	}
+
+	j.Costs, err = model.LaneCosts(kind, settings)
+	return j.withLongestRows(settings.Lanes), err
+}
+
+func (j Job) withLongestRows(lanes int) Job {
+	j.Steps = [][]int{slices.Repeat([]int{slices.Max(j.Settings.Passes().Lengths)}, lanes)}
+	return j
 }
 
 func (j Job) lanes() int { return len(j.Steps[0]) }
@@ -36,12 +60,13 @@ type Resource struct {
 
 // These are the names of the resources.
 const (
-	Computing = "the devices"
-	Copies    = "copies to and from the devices"
-	Link      = "the link"
-	Sending   = "the cores that send"
-	Summing   = "sums on the host's cores"
-	Updating  = "the update on the host"
+	Computing  = "the devices"
+	Copies     = "copies to and from the devices"
+	PeerCopies = "copies between the devices"
+	Link       = "the link"
+	Sending    = "the cores that send"
+	Summing    = "sums on the host's cores"
+	Updating   = "the update on the host"
 )
 
 // Phase is the forward or the backward part of a step. Its resources work partly in parallel, so their seconds need not
@@ -56,10 +81,14 @@ type Step struct {
 	Forward  Phase   // the previous step's optimizer update, and the forward pass
 	Backward Phase   // the backward pass and the all-reduce
 	Update   float64 // the seconds of Forward that the optimizer update takes
-	Busy     float64 // the fraction of the step in which an average device computes, 0 to 1
+	Busy     float64 // the fraction of the step in which an average device computes its lanes, 0 to 1
 
 	Copied    float64 // the bytes that all devices together copy from and to their hosts
 	Offloaded float64 // the part of Copied that is due to a lack of device memory
+	PeerBytes float64 // the bytes that all devices together copy to other devices
+
+	Placement Placement
+	Spread    Spread
 }
 
 // Seconds is the time of the whole step.
@@ -75,7 +104,20 @@ func busiest(all []Resource) Resource {
 }
 
 // Of estimates the mean step of a job. Each step waits for its slowest device.
-func Of(j Job, m Machines) Step { return m.rates().meanStep(j) }
+func Of(j Job, m Machines) Step {
+	lanes := ceilDiv(j.lanes(), m.Count)
+	placement := PlaceState(j, m, lanes)
+
+	j.stateOnDevices = placement.OnDevices
+	j.spread = j.spreadOn(m, lanes)
+
+	s := m.rates().meanStep(j)
+	s.Placement = placement
+	s.Spread = j.spread
+	return s
+}
+
+func ceilDiv(a, b int) int { return (a + b - 1) / b }
 
 func (r rates) meanStep(j Job) (mean Step) {
 	byLength := map[int]lane{}
@@ -98,13 +140,14 @@ func (r rates) meanStep(j Job) (mean Step) {
 			computing += weight * s.Busy * s.Seconds()
 			mean.Copied += weight * s.Copied
 			mean.Offloaded += weight * s.Offloaded
+			mean.PeerBytes += weight * s.PeerBytes
 			if s.Seconds() > slowest.Seconds() {
 				slowest = s
 			}
 		}
 
-		mean.Forward.add(slowest.Forward, weight)
-		mean.Backward.add(slowest.Backward, weight)
+		mean.Forward.addWeighted(slowest.Forward, weight)
+		mean.Backward.addWeighted(slowest.Backward, weight)
 		mean.Update = slowest.Update
 	}
 
@@ -112,8 +155,12 @@ func (r rates) meanStep(j Job) (mean Step) {
 	return mean
 }
 
-// add adds a weighted phase with the same resources.
-func (p *Phase) add(other Phase, weight float64) {
+func (p *Phase) add(resource string, seconds float64) {
+	p.Resources = append(p.Resources, Resource{Name: resource, Seconds: seconds})
+}
+
+// addWeighted adds a weighted phase with the same resources.
+func (p *Phase) addWeighted(other Phase, weight float64) {
 	p.Seconds += weight * other.Seconds
 	for i, resource := range other.Resources {
 		if i == len(p.Resources) {
@@ -141,39 +188,68 @@ func (r rates) deviceStep(j Job, lanes []lane) Step {
 	backward := total(func(b stages) float64 { return b.backward + b.quantize })
 	upload := total(func(b stages) float64 { return b.upload })
 	update := total(func(b stages) float64 { return b.update })
-	download := total(func(b stages) float64 { return b.blockingCopies + b.download })
+	download := total(func(b stages) float64 { return b.blockingCopies + b.download + b.uploadSum })
 	offloaded := r.offloading(j, lanes)
 
 	s := Step{Update: update}
 	s.Forward.Resources = []Resource{
-		{Name: Computing, Seconds: forward},
+		{Name: Computing, Seconds: forward + total(func(b stages) float64 { return b.deviceUpdate + b.assemble })},
 		{Name: Copies, Seconds: upload + offloaded.forward.bytes/r.copy},
-		{Name: Updating, Seconds: update},
 	}
-	if j.Memory.Quantizes && len(buckets) > 1 {
-		s.Forward.Seconds = streamedForward(buckets) + offloaded.forward.wait
-	} else {
+
+	switch {
+	case j.stateOnDevices:
+		s.Update = pipelinedUpdate(buckets)
+		s.Forward.Seconds = s.Update + forward
+	case j.Memory.Quantizes && len(buckets) > 1:
+		s.Forward.Seconds = streamedForward(buckets)
+	default:
 		// The whole update ends first. The first lane then runs while the new weights are uploaded, and the others follow.
 		firstLane := sum(lanes[0].forward)
-		s.Forward.Seconds = update + max(upload, firstLane) + forward - firstLane + offloaded.forward.wait
+		s.Forward.Seconds = update + max(upload, firstLane) + forward - firstLane
 	}
+	s.Forward.Seconds += offloaded.forward.wait
 
 	s.Backward.Seconds = pipelinedBackward(buckets) + offloaded.backward.wait
 	s.Backward.Resources = []Resource{
-		{Name: Computing, Seconds: backward},
+		{Name: Computing, Seconds: backward + total(func(b stages) float64 { return b.reduce })},
 		{Name: Copies, Seconds: download + offloaded.backward.bytes/r.copy},
-		{Name: Summing, Seconds: total(func(b stages) float64 { return b.add + b.pack })},
+	}
+
+	if !j.stateOnDevices {
+		s.Forward.add(Updating, update)
+	}
+	if !j.stateOnDevices || r.machines > 1 {
+		s.Backward.add(Summing, total(func(b stages) float64 { return b.add + b.pack }))
+	}
+	if r.devices > 1 && (j.stateOnDevices || j.spread.Owned > 0) {
+		s.Forward.add(PeerCopies, total(func(b stages) float64 { return b.gather })+offloaded.peerBytes/2/r.peer)
+		s.Backward.add(PeerCopies, total(func(b stages) float64 { return b.scatter })+offloaded.peerBytes/2/r.peer)
 	}
 	if r.machines > 1 {
-		s.Backward.Resources = append(s.Backward.Resources,
-			Resource{Name: Link, Seconds: total(func(b stages) float64 { return b.link })},
-			Resource{Name: Sending, Seconds: total(func(b stages) float64 { return b.send })})
+		s.Backward.add(Link, total(func(b stages) float64 { return b.link }))
+		s.Backward.add(Sending, total(func(b stages) float64 { return b.send }))
 	}
 
 	s.Busy = (forward + backward) / s.Seconds()
 	s.Offloaded = offloaded.forward.bytes + offloaded.backward.bytes
 	s.Copied = (upload+download)*r.copy + s.Offloaded
+	s.PeerBytes = total(func(b stages) float64 { return b.peerBytes }) + offloaded.peerBytes
 	return s
+}
+
+// pipelinedUpdate returns the seconds of an update on the devices. While a bucket's new weights are copied to the other devices,
+// the next bucket is updated.
+func pipelinedUpdate(buckets []stages) float64 {
+	seconds := buckets[0].deviceUpdate
+	for i, b := range buckets {
+		var next float64
+		if i+1 < len(buckets) {
+			next = buckets[i+1].deviceUpdate
+		}
+		seconds += max(b.gather, next) + b.assemble
+	}
+	return seconds
 }
 
 // streamedForward returns the seconds from the start of an optimizer update to the end of the next forward pass, if that
@@ -208,9 +284,9 @@ func pipelinedBackward(buckets []stages) float64 {
 		now = max(now+b.backward+b.blockingCopies, background)
 		reduced := now + allReduce
 
-		now += b.quantize
-		background = max(reduced, now+b.download+b.add)
-		allReduce = max(b.link, b.send) + b.pack
+		now += b.quantize + b.reduce
+		background = max(reduced, now+b.scatter+b.download+b.add)
+		allReduce = max(b.link, b.send) + b.pack + b.uploadSum
 	}
 	return background + allReduce
 }

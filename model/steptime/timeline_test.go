@@ -42,6 +42,9 @@ const (
 		"num_attention_heads": 2, "max_position_embeddings": 16, "tie_word_embeddings": false}`
 	blockSize = 10304 // parameters
 	steps     = 3
+
+	// spreadMemory is room for the activations of a lane with gradient checkpointing, and for about half of the weights.
+	spreadMemory = 650e3
 )
 
 // setting describes machines and a job. copy, link and update are a block's time in each stage, as multiples
@@ -57,6 +60,10 @@ type setting struct {
 	unequal bool    // whether three of four rows have 4 tokens instead of 16
 
 	quantizes bool // whether the device quantizes LoRA's gradient
+
+	peer    float64 // the time to copy a block to another device, in the unit of copy
+	sharded bool    // whether the optimizer state is on the devices
+	spread  bool    // whether the frozen weights are spread over them
 }
 
 // useBuckets gives the job its gradient buckets until the test ends.
@@ -76,6 +83,7 @@ func (s setting) rates() rates {
 		devices:  max(1, s.devices),
 		program:  program,
 		copy:     4 * blockSize / (s.copy * program),
+		peer:     4 * blockSize / (s.peer * program),
 		link:     blockSize / (s.link * program),
 		cores:    math.Inf(1),
 		memory:   math.Inf(1),
@@ -106,19 +114,41 @@ func TestTheEstimateDescribesARealStep_XLA(t *testing.T) {
 			"LoRA, quantized on a device with room for one lane", Computing,
 			setting{lora: true, quantizes: true, machines: 1, lanes: 4, copy: 20, kernels: 2, memory: 1500e3},
 		},
+
+		{"sharded, slow programs", Computing, setting{sharded: true, machines: 1, devices: 4, lanes: 8, copy: 30, peer: 1, kernels: 4}},
+		{"sharded, one device", Computing, setting{sharded: true, machines: 1, lanes: 2, copy: 30, peer: 1, kernels: 4}},
+		{"sharded, unequal rows", Computing, setting{sharded: true, machines: 1, devices: 4, lanes: 4, copy: 9, peer: 9, kernels: 20, unequal: true}},
+		{"sharded, slow copies", PeerCopies, setting{sharded: true, machines: 1, devices: 4, lanes: 4, copy: 40, peer: 40, kernels: 4}},
+		{"sharded, copies as slow as programs", Computing, setting{sharded: true, machines: 1, devices: 4, lanes: 4, copy: 9, peer: 25, kernels: 9}},
+		{"sharded, a slow link", Link, setting{sharded: true, machines: 2, devices: 2, lanes: 4, copy: 10, peer: 1, link: 25}},
+
+		{"spread", Computing, setting{lora: true, spread: true, machines: 1, devices: 4, lanes: 4, copy: 90, peer: 4, kernels: 9, memory: spreadMemory}},
+		{"spread, slow copies", PeerCopies, setting{lora: true, spread: true, machines: 1, devices: 4, lanes: 8, copy: 90, peer: 40, kernels: 4, memory: spreadMemory}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.useBuckets(t)
 
 			spec := specOf(t, tt.setting)
-			step := run(t, spec, tt.setting).step
-			real := (step.End - step.Begin).Seconds()
+			r := run(t, spec, tt.setting)
+			real := (r.step.End - r.step.Begin).Seconds()
 
 			estimate := estimateSecondStep(t, spec, tt.setting)
 			t.Logf("the estimate is %.2f s, and the step has taken %.2f s: %.3f", estimate.Seconds(), real, estimate.Seconds()/real)
+			if estimate.PeerBytes > 0 {
+				copied := float64(r.peerBytes) / steps
+				t.Logf("it has %.0f bytes between the devices, and the mean step has copied %.0f", estimate.PeerBytes, copied)
+				if !(math.Abs(estimate.PeerBytes/copied-1) <= 0.15) {
+					t.Error("want the same bytes within 15 %")
+				}
+			}
 
-			if !(math.Abs(estimate.Seconds()/real-1) <= 0.15) || estimate.Limit() != tt.limit {
-				t.Errorf("it is limited by %s; want %s, and the same time within 15 %%", estimate.Limit(), tt.limit)
+			// The estimate leaves out that several devices may wait for the same owner of frozen weights.
+			tolerance := 0.15
+			if tt.spread {
+				tolerance = 0.2
+			}
+			if !(math.Abs(estimate.Seconds()/real-1) <= tolerance) || estimate.Limit() != tt.limit {
+				t.Errorf("it is limited by %s; want %s, and the same time within %.0f %%", estimate.Limit(), tt.limit, 100*tolerance)
 			}
 		})
 	}
@@ -225,6 +255,9 @@ func specOf(t *testing.T, s setting, keys ...string) job.Spec {
 
 	// A recipe allows random weights only with method full.
 	spec := r.Spec()
+	if s.spread {
+		spec.GradientCheckpointing = new(true)
+	}
 	if s.lora {
 		spec.Method = "lora"
 		spec.LoRA = &job.LoRA{R: 2, LoraAlpha: 2, TargetModules: []string{"all-linear"}}
@@ -274,9 +307,32 @@ func estimateSecondStep(t *testing.T, spec job.Spec, s setting) Step {
 		Memory:       memory,
 		Settings:     model.SettingsOf(spec),
 		DeviceMemory: s.memory,
+
+		stateOnDevices: s.sharded,
+		spread:         s.spreadOf(t, spec),
 	}
 	return r.meanStep(j)
 }
+
+func (s setting) spreadOf(t *testing.T, spec job.Spec) Spread {
+	if !s.spread {
+		return Spread{}
+	}
+
+	memory, err := model.MemoryOn(backend.FakeGPU, model.SettingsOf(spec))
+	check(t, err)
+
+	spread := SpreadOf(memory, model.SettingsOf(spec), s.memory, Machines{Devices: s.devices, Device: H100}, s.lanes)
+	if spread.Owned == 0 {
+		t.Fatalf("nothing is spread: %+v", memory)
+	}
+	return spread
+}
+
+// alwaysOnDevices implements train.Sharding.
+type alwaysOnDevices struct{ *devices.Set }
+
+func (alwaysOnDevices) Choose(_, _, _ int) (bool, string) { return true, "" }
 
 // result describes the first node of a job that has ended.
 type result struct {
@@ -284,6 +340,8 @@ type result struct {
 	spans  []timeline.Span
 	digest string
 	peak   int64 // the most bytes that its first device held during training
+
+	peerBytes int64 // what the devices of all nodes have copied from each other during training
 }
 
 // run trains a job.
@@ -305,6 +363,16 @@ func run(t *testing.T, spec job.Spec, s setting) (r result) {
 		device := nodes[0].device
 		device.ResetPeak()
 
+		peerBytes := func() (total int64) {
+			for _, n := range nodes {
+				for _, gpu := range n.gpus {
+					total += gpu.Offload().Stats().Peer
+				}
+			}
+			return total
+		}
+		before := peerBytes()
+
 		var training sync.WaitGroup
 		for _, n := range nodes {
 			n.trainer.Offer(all)
@@ -316,10 +384,11 @@ func run(t *testing.T, spec job.Spec, s setting) (r result) {
 		}
 		training.Wait()
 
+		r.peerBytes = peerBytes() - before
 		r.peak = device.Stats().Peak
 		r.spans, _ = nodes[0].timeline.Spans()
 		r.digest = nodes[0].digest
-		checkDeviceHasTheWeights(t, nodes[0].session)
+		checkDeviceHasTheWeights(t, nodes[0].session) // The last checkpoint has brought them to the host.
 	})
 
 	ofSteps := slices.DeleteFunc(slices.Clone(r.spans), func(s timeline.Span) bool { return s.Name != train.StepSpan })
@@ -365,6 +434,7 @@ type node struct {
 	timeline *timeline.Recorder
 	session  *model.Session
 	device   *offload.Device
+	gpus     []*backend.Backend
 	digest   string
 }
 
@@ -373,7 +443,7 @@ func newNode(t *testing.T, process *nettest.Process, host *backend.Backend, spec
 	log := slog.New(slog.DiscardHandler)
 	duration := func(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }
 
-	speed := fakegpu.Speed{Copy: r.copy, Program: func(inputs []shapes.Shape) time.Duration {
+	speed := fakegpu.Speed{Copy: r.copy, Peer: r.peer, Program: func(inputs []shapes.Shape) time.Duration {
 		return duration(r.program * (1 + s.kernels*float64(rowLength(inputs))/16))
 	}}
 
@@ -383,7 +453,9 @@ func newNode(t *testing.T, process *nettest.Process, host *backend.Backend, spec
 	}
 
 	settings := model.SettingsOf(spec)
-	models, err := model.LoadOn(gpus, spec.BaseModel, settings.Options())
+	options := settings.Options()
+	options.SpreadLimit = s.spreadOf(t, spec).Limit
+	models, err := model.LoadOn(gpus, spec.BaseModel, options)
 	check(t, err)
 
 	var sessions []*model.Session
@@ -400,6 +472,12 @@ func newNode(t *testing.T, process *nettest.Process, host *backend.Backend, spec
 	_, err = set.Fingerprint(devices.TestBatch{Rows: spec.MicroBatchSize, Lengths: spec.LengthBuckets}, quantizerOf(t, spec), "")
 	check(t, err)
 
+	var sharding train.Sharding
+	if s.sharded {
+		check(t, set.TestState(quantizerOf(t, spec)))
+		sharding = alwaysOnDevices{Set: set}
+	}
+
 	convert := set.Model.Convert
 	if model.SettingsOf(spec).DeviceSettings().BF16 && convert == nil {
 		t.Fatal("no matrix is large enough to be kept in bfloat16")
@@ -411,7 +489,7 @@ func newNode(t *testing.T, process *nettest.Process, host *backend.Backend, spec
 		}
 	}
 
-	n := &node{Process: process, session: session, device: gpus[0].Offload(), timeline: timeline.New()}
+	n := &node{Process: process, session: session, gpus: gpus, device: gpus[0].Offload(), timeline: timeline.New()}
 	n.device.Record(n.timeline)
 	n.BeforeExchange = func(_ context.Context, _ uint64, _ allreduce.Hop, out [][]byte) error {
 		<-time.After(duration(float64(len(slices.Concat(out...))) / r.link))
@@ -426,6 +504,7 @@ func newNode(t *testing.T, process *nettest.Process, host *backend.Backend, spec
 		Params:   []train.Param{{Name: session.Params()[0].Name, Size: 1}},
 		Start:    train.State{W: session.Memory(), M: make([]float32, size), V: make([]float32, size), Digest: [32]byte{1}},
 		Model:    set.Model,
+		Sharding: sharding,
 		Data:     data,
 		Sampler:  shard.Sampler(spec.SamplerConfig()),
 		Links:    n,

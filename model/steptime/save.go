@@ -22,13 +22,19 @@ func SaveOf(parameters int, step Step, m Machines) Save {
 	storing := float64(s.Bytes) / float64(m.Count) / rate
 
 	snapshot := r.host(snapshotWork, float64(parameters))
-	if s.Bytes > checkpoint.LargeState {
+	isCopied := s.Bytes <= checkpoint.LargeState
+	if isCopied {
+		snapshot *= 2 // A small state is copied as well as hashed.
+	}
+	if step.Placement.OnDevices {
+		snapshot += float64(s.Bytes) / float64(m.Devices) / r.copy // the write-back
+	}
+
+	s.Pause = snapshot
+	if !isCopied && !step.Placement.OnDevices {
 		// A large state is uploaded without being copied first, so the optimizer must not change it until the upload has
 		// ended. The rest of a step can run meanwhile, and training pauses only for as long as the upload outlasts it.
-		s.Pause = snapshot + max(0, storing-(step.Seconds()-step.Update))
-	} else {
-		snapshot *= 2 // A small state is copied as well as hashed.
-		s.Pause = snapshot
+		s.Pause += max(0, storing-(step.Seconds()-step.Update))
 	}
 
 	s.Seconds = snapshot + storing
