@@ -71,6 +71,9 @@ func (b Batching) Passes(o Objective, sequenceLen int) Passes {
 	if len(p.Lengths) == 0 {
 		p.Lengths = []int{sequenceLen}
 	}
+	if b.PaddingFree {
+		return Passes{Rows: 1, Lengths: b.PackedLengths, Max: 1}
+	}
 
 	// A pass pads all its rows to one length. Where the rows of a group are about equally long, such as a chosen and a
 	// rejected answer, that wastes little, so a pass takes 2*micro_batch_size rows. This does not apply to embedding
@@ -95,4 +98,33 @@ func (b Batching) Passes(o Objective, sequenceLen int) Passes {
 	p.Max = 1 + (laneRows-1)/max(1, p.Rows)
 
 	return p
+}
+
+// BalanceLanes divides examples among lanes so that all get about the same number of tokens. lengths has the examples' lengths, the
+// longest first. It returns each example's lane. The lanes are numbered by their tokens, from the most to the fewest.
+//
+// Each example goes to the lane that has the fewest tokens so far (Graham, 1969, https://doi.org/10.1137/0117039). If there are at
+// most k examples for each lane, no lane gets more tokens than k of the longest example.
+func BalanceLanes(lengths []int, lanes int) (laneOf []int) {
+	tokens := make([]int, lanes)
+	for _, n := range lengths {
+		lane := slices.Index(tokens, slices.Min(tokens))
+		tokens[lane] += n
+		laneOf = append(laneOf, lane)
+	}
+
+	order := make([]int, lanes)
+	for lane := range order {
+		order[lane] = lane
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return tokens[b] - tokens[a] })
+
+	number := make([]int, lanes)
+	for i, lane := range order {
+		number[lane] = i
+	}
+	for i, lane := range laneOf {
+		laneOf[i] = number[lane]
+	}
+	return laneOf
 }

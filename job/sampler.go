@@ -13,6 +13,8 @@ type SamplerConfig struct {
 	// Buckets are the possible lengths of a batch, ascending. A batch gets the
 	// smallest that fits the lane's examples.
 	Buckets []int
+	// PackedLengths, if not nil, makes each lane of a training step one packed row. They are its possible lengths, ascending.
+	PackedLengths []int
 	// EvalExamples limits the number of evaluated validation examples. 0 means no limit.
 	EvalExamples int
 	// Balanced turns on class-balanced sampling with replacement: each row draws a class uniformly, and then one of
@@ -40,6 +42,7 @@ func (s Spec) SamplerConfig() SamplerConfig {
 		MicroBatch:     s.MicroBatchSize,
 		Epochs:         s.NumEpochs,
 		Buckets:        s.LengthBuckets,
+		PackedLengths:  s.PackedLengths,
 		EvalExamples:   s.EvalExamples,
 		Balanced:       s.Balance == "sampling",
 		TokenDropout:   s.TokenDropout,

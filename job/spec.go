@@ -284,11 +284,17 @@ type Batching struct {
 	// Lanes is the number of micro-batches in a step, at most 4096. It does not depend on the number of nodes, and limits
 	// how many devices can share the work.
 	Lanes int `json:"lanes"`
-	// MicroBatchSize is the number of examples per lane.
+	// MicroBatchSize is the number of examples per lane. With PaddingFree, it is their mean number.
 	MicroBatchSize int `json:"micro_batch_size"`
 	// LengthBuckets are the lengths that batches are padded to, in tokens: up to four, ascending. If you set
 	// them, the last one is SequenceLen. Each batch uses the shortest that fits, and each length is compiled separately.
 	LengthBuckets []int `json:"length_buckets"`
+	// PaddingFree packs the examples of each step into one row for each lane, so that all lanes are about equally long and have
+	// little padding. The examples do not attend to each other, and each step has the same ones as without it.
+	PaddingFree bool `json:"padding_free"`
+	// PackedLengths are the lengths that those rows are padded to, in tokens: up to four, ascending. The last must hold
+	// MicroBatchSize of the longest examples.
+	PackedLengths []int `json:"packed_lengths,omitempty"`
 	// MaxSteps is the total number of training steps. Set either this or NumEpochs.
 	MaxSteps int `json:"max_steps"`
 	// NumEpochs is the number of epochs; fractions are allowed. Set either this or MaxSteps.

@@ -135,7 +135,7 @@ func perturb(flat []float32, key rng.Key) {
 }
 
 // input returns a batch of random rows with different amounts of padding. The first half of each row has no
-// loss. With sample packing, the two halves are separate examples.
+// loss. With sample packing, the two halves are separate examples. A row that exceeds the context has as many as it needs.
 func (t testBatch) input(length int) shard.Batch {
 	key := t.key
 	rows := t.rows
@@ -159,6 +159,9 @@ func (t testBatch) input(length int) shard.Batch {
 		}
 		if t.session.task.packed && at >= length/2 {
 			in.Mask[i] = 2
+		}
+		if context := t.session.Context(); length > context {
+			in.Mask[i] = int32(1 + at/context)
 		}
 	}
 

@@ -10,6 +10,9 @@ import (
 
 // checkShape rejects batch shapes that the model cannot process.
 func (s *Session) checkShape(key programKey) error {
+	if s.task.paddingFree {
+		key.len = min(key.len, s.Context()) // checkExampleLengths applies instead.
+	}
 	if err := s.model.checkShape(key.rows, key.len); err != nil {
 		return err
 	}
@@ -70,8 +73,31 @@ func (s *Session) checkInput(in shard.Batch) error {
 	if err := s.task.checkPadding(in); err != nil {
 		return err
 	}
+	if err := s.checkExampleLengths(in); err != nil {
+		return err
+	}
 
 	return s.task.head().check(s.task, in, vocab)
+}
+
+// checkExampleLengths checks that each example of a packed row fits into the context, if the row does not.
+func (s *Session) checkExampleLengths(in shard.Batch) error {
+	if !s.task.paddingFree || in.Len <= s.Context() {
+		return nil
+	}
+
+	length := 0
+	for i, segment := range in.Mask {
+		if i%in.Len == 0 || segment != in.Mask[i-1] {
+			length = 0
+		}
+
+		length++
+		if segment != 0 && length > s.Context() {
+			return fmt.Errorf("example %d of row %d exceeds the model's context of %d tokens", segment, i/in.Len, s.Context())
+		}
+	}
+	return nil
 }
 
 // checkIDs rejects tokens outside the vocabulary; length is the row length.

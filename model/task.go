@@ -27,6 +27,7 @@ type task struct {
 	bias             []float32            // the initial bias of a new head, or nil for zeros
 	headRate         float64              // multiplier of the output layer's learning rate; with 0 the method decides
 	packed           bool                 // whether rows hold several examples that do not attend to each other
+	paddingFree      bool                 // whether such a row may exceed the context, as long as none of its examples does
 	noise            float64              // NEFTune's alpha, or 0 for no noise
 	bf16             bool                 // whether matmuls have bfloat16 operands
 	flash            bool                 // whether causal attention uses cuDNN's flash attention where possible
@@ -119,7 +120,12 @@ func taskOf(settings Settings, arch families.Architecture) (_ task, err error) {
 	}
 
 	t.pooledHead = settings.Input.Embeddings > 0 && !job.IsFitted(settings.Method, t.name)
-	t.packed = settings.SamplePacking || (t.pooledHead && settings.Input.Embeddings == 2)
+	t.paddingFree = settings.PaddingFree
+
+	// The texts of a wrapped row attend to each other, so that row is like a single text.
+	packsExamples := settings.SamplePacking && settings.PackingStrategy != job.Wrapped
+	t.packed = packsExamples || t.paddingFree || (t.pooledHead && settings.Input.Embeddings == 2)
+
 	t.noise = settings.NeftuneNoiseAlpha
 	t.smoothing = settings.LabelSmoothingFactor
 	t.bf16 = settings.DeviceSettings().BF16

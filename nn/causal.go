@@ -63,7 +63,7 @@ func CausalAttention(p Params, s Sequence, q, k, v *Node, sc Scores) *Node {
 func flashObstacle(p Params, s Sequence, sc Scores, width int) string {
 	switch {
 	case s.Packed:
-		return "it takes no mask, which sample_packing needs"
+		return "it takes no mask, which sample_packing and padding_free need"
 	case p.b.added != nil:
 		return "it takes no extra keys, which method prefix adds"
 	case sc.Cap != 0:

@@ -170,6 +170,7 @@ func (p *Plan) measure(ctx context.Context, env run.Env) error {
 	p.facts.Base.Width = traits.Width
 	p.facts.Base.Context = traits.Context
 	p.facts.Base.Decoder = traits.Causal
+	p.facts.Base.HasExperts = traits.Experts > 0
 	p.facts.Base.HostTable = traits.HostTable
 	p.facts.Base.NewEncoderHead = !traits.Causal && hasNewClassifier(p.Spec)
 

@@ -12,7 +12,7 @@ import (
 type Batch struct {
 	Task      tasks.Task
 	Rows, Len int
-	Real      int     // number of leading rows that hold an example; the rest is padding
+	Real      int     // number of examples: those in the leading rows, or all in the one row of a packed lane
 	Tokens    []int32 // [Rows*Len], 0 on padding
 
 	// Labels, [Rows*Len], holds a label for each token. As in Hugging Face, the labels are not shifted. Ignore marks
@@ -47,20 +47,25 @@ type Batch struct {
 
 // Batch fills b with the micro-batch of a lane at a step. Both are counted from 0. With n = Lanes*MicroBatch, a
 // step takes the examples at the positions [step*n, (step+1)*n) of the job's sequence of examples. They are sorted
-// by length, with ties broken by position. Lane 0 gets the longest examples, and empty rows come last.
+// by length, with ties broken by position. Lane 0 gets the longest examples, and empty rows come last. With
+// p.PackedLengths, each lane instead gets examples with about the same number of tokens, in one row, and lane 0 the most.
 //
 // The examples are sorted once for all lanes of a step, and buffers are reused. Calls with different b may run
 // concurrently. The sampler must have passed Check.
 func (s *Set) Batch(b *Batch, p Sampler, step uint64, lane int) {
 	b.picks = s.lanePicks(b.picks, p, step, lane)
-	s.rows(b, p)
+	if p.PackedLengths != nil {
+		s.packedRow(b, p)
+		return
+	}
 
+	s.rows(b, p)
 	for i, x := range b.picks {
 		switch {
 		case b.Task == tasks.MaskedLM:
 			s.maskRow(b, i, p, MaskKey(p.Seed, x.position))
 		case p.TokenDropout > 0:
-			s.dropTokens(b, i, p, x.position)
+			s.dropTokens(b, i*b.Len, x, p)
 		}
 	}
 }
@@ -83,6 +88,47 @@ func (s *Set) rows(b *Batch, p Sampler) {
 	}
 }
 
+// packedRow fills b with one row, in which each of b.picks is a segment. The task must be to predict the next token.
+func (s *Set) packedRow(b *Batch, p Sampler) {
+	rows, length := p.laneShape(b.picks)
+	b.reset(rows, length, len(b.picks))
+	b.resetTargets(s.header.info, p.TargetLen)
+
+	at := 0
+	for i, picked := range b.picks {
+		var x Example
+		x, b.words = s.read(s.entry(picked.example), b.words)
+		if x.Labels == nil { // A plain text has its tokens as labels.
+			x.Labels = x.Tokens
+		}
+
+		copy(b.Tokens[at:], x.Tokens)
+		copy(b.Labels[at:], x.Labels)
+		b.Labels[at] = Ignore // No token of the example comes before its first one.
+		for k := range x.Tokens {
+			b.Mask[at+k] = int32(i + 1)
+		}
+
+		if p.TokenDropout > 0 {
+			s.dropTokens(b, at, picked, p)
+		}
+		at += len(x.Tokens)
+	}
+}
+
+// laneShape returns the number of rows and the padded length of a lane of a training step with these examples.
+func (p Sampler) laneShape(picks []pick) (rows, length int) {
+	if p.PackedLengths == nil {
+		return p.MicroBatch, p.length(picks)
+	}
+
+	tokens := 0
+	for _, x := range picks {
+		tokens += x.tokens
+	}
+	return 1, bucket(p.PackedLengths, tokens)
+}
+
 // length returns the padded length of a batch of these examples.
 func (p Sampler) length(picks []pick) int {
 	longest := 0
@@ -98,17 +144,15 @@ func bucket(buckets []int, n int) int {
 	return buckets[i]
 }
 
-// dropTokens applies token dropout: it replaces each token of a row, with probability p.TokenDropout, by the shard's
-// placeholder token (Info.Blank). position is the index of the example in the sequence of all examples that the job
-// trains on, and seeds the random numbers. The first token of each text in the row is kept, because it may be a
-// start token such as [CLS].
-func (s *Set) dropTokens(b *Batch, row int, p Sampler, position uint64) {
-	key := rng.NewKey(p.Seed, rng.ForTokenDropout, position)
-	at := row * b.Len
-	tokens := b.Tokens[at : at+b.Len]
-	mask := b.Mask[at : at+b.Len]
+// dropTokens applies token dropout to the example x, which begins at b.Tokens[at]. It replaces each token, with probability
+// p.TokenDropout, by the shard's placeholder token (Info.Blank). The example's position seeds the random numbers. The first token
+// of each of its texts is kept, because it may be a start token such as [CLS].
+func (s *Set) dropTokens(b *Batch, at int, x pick, p Sampler) {
+	key := rng.NewKey(p.Seed, rng.ForTokenDropout, x.position)
+	tokens := b.Tokens[at : at+x.tokens]
+	mask := b.Mask[at : at+x.tokens]
 
-	for i := 1; i < len(mask) && mask[i] != 0; i++ {
+	for i := 1; i < len(mask); i++ {
 		if mask[i] == mask[i-1] && float64(key.Uniform(uint64(i))) < p.TokenDropout {
 			tokens[i] = s.header.info.Blank
 		}

@@ -25,7 +25,7 @@ func (x Index) LaneLengths(p Sampler, step uint64) []int {
 	for lane := range lengths {
 		picks = x.set.lanePicks(picks, p, step, lane)
 		if len(picks) > 0 {
-			lengths[lane] = p.length(picks)
+			_, lengths[lane] = p.laneShape(picks)
 		}
 	}
 	return lengths
@@ -59,7 +59,8 @@ func (c *Padding) add(s *Set, p Sampler, picks []pick) {
 		return
 	}
 
-	c.Computed += p.MicroBatch * p.length(picks)
+	rows, length := p.laneShape(picks)
+	c.Computed += rows * length
 	for _, x := range picks {
 		c.Text += x.tokens
 	}

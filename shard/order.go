@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+
+	"carillon/job"
 )
 
 // pick is the example that was drawn for one row of a batch.
@@ -19,6 +21,8 @@ type span struct {
 	n        int
 	seed     uint64
 	balanced bool
+
+	packedLanes int // the number of lanes if they are packed, or 0
 }
 
 // sorter sorts the examples of a span by length. It caches the last result, so that a step is sorted only once for
@@ -27,26 +31,48 @@ type sorter struct {
 	mu     sync.Mutex
 	span   span
 	sorted []pick
+	laneOf []int // the lane of each of sorted, if the span has packed lanes
 }
 
-// batch sorts the examples of a span with longestFirst, cuts them into micro-batches with the given number of rows,
-// and returns micro-batch j. At the end of the span, the result may be short or empty. It reuses dst's memory.
+// batch sorts the examples of a span with longestFirst, divides them into micro-batches, and returns micro-batch j. Each has the
+// given number of rows, or else about the same number of tokens if the lanes are packed. At the end of the span, the result may be
+// short or empty. It reuses dst's memory.
 func (o *sorter) batch(dst []pick, sp span, j, rows int, pickAt func(position uint64) pick) []pick {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
 	if o.span != sp {
-		o.span = sp
-		o.sorted = o.sorted[:0]
-		for i := range uint64(sp.n) {
-			o.sorted = append(o.sorted, pickAt(sp.first+i))
-		}
-		slices.SortFunc(o.sorted, longestFirst)
+		o.sort(sp, pickAt)
 	}
 
-	from := min(j*rows, sp.n)
-	to := min((j+1)*rows, sp.n)
-	return append(dst[:0], o.sorted[from:to]...)
+	if sp.packedLanes == 0 {
+		return append(dst[:0], o.sorted[min(j*rows, sp.n):min((j+1)*rows, sp.n)]...)
+	}
+
+	dst = dst[:0]
+	for i, lane := range o.laneOf {
+		if lane == j {
+			dst = append(dst, o.sorted[i])
+		}
+	}
+	return dst
+}
+
+func (o *sorter) sort(sp span, pickAt func(position uint64) pick) {
+	o.span = sp
+	o.sorted = o.sorted[:0]
+	for i := range uint64(sp.n) {
+		o.sorted = append(o.sorted, pickAt(sp.first+i))
+	}
+	slices.SortFunc(o.sorted, longestFirst)
+
+	if sp.packedLanes > 0 {
+		var lengths []int
+		for _, x := range o.sorted {
+			lengths = append(lengths, x.tokens)
+		}
+		o.laneOf = job.BalanceLanes(lengths, sp.packedLanes)
+	}
 }
 
 func longestFirst(a, b pick) int {
@@ -68,6 +94,10 @@ func (s *Set) lanePicks(dst []pick, p Sampler, step uint64, lane int) []pick {
 		seed:     p.Seed,
 		balanced: p.Balanced,
 	}
+	if p.PackedLengths != nil {
+		sp.packedLanes = p.Lanes
+	}
+
 	return s.steps.batch(dst, sp, lane, p.MicroBatch, func(position uint64) pick {
 		return s.pick(position, s.example(p, position))
 	})

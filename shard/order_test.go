@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"fmt"
 	"slices"
 	"sync"
 	"testing"
@@ -76,5 +77,56 @@ func TestSortingKeepsTheRandomNumbersOfAnExample(t *testing.T) {
 		if !slices.Equal(rows(1), rows(6)) {
 			t.Errorf("%v: sorting changes the rows", s.Info().Task)
 		}
+	}
+}
+
+// segmentsOf returns the tokens and labels of each example in a batch. The first label does not count.
+func segmentsOf(b *Batch) (all []string) {
+	for from := 0; from < len(b.Mask); {
+		to := from + 1
+		for to%b.Len != 0 && b.Mask[to] == b.Mask[from] {
+			to++
+		}
+
+		if b.Mask[from] != 0 {
+			all = append(all, fmt.Sprint(b.Tokens[from:to], b.Labels[from+1:to]))
+		}
+		from = to
+	}
+	return all
+}
+
+// The last step has fewer examples than lanes.
+func TestPackedLanesHaveTheExamplesOfTheStep(t *testing.T) {
+	s := buildAs(t, Info{Task: tasks.CausalLM, Vocab: 1000, Blank: 999}, pairs(53))
+	padded := Sampler{Seed: 1, Lanes: 4, MicroBatch: 3, Epochs: 2, Buckets: []int{7}, TokenDropout: 0.2}
+	packed := padded
+	packed.PackedLengths = []int{8, 16, 21}
+	if err := s.Check(packed); err != nil {
+		t.Fatal(err)
+	}
+
+	for step := range uint64(8) {
+		var segments [2][]string
+		var predicted, examples [2]int64
+		for i, p := range []Sampler{padded, packed} {
+			for lane := range p.Lanes {
+				var b Batch
+				s.Batch(&b, p, step, lane)
+				segments[i] = append(segments[i], segmentsOf(&b)...)
+				predicted[i] += b.Predicted()
+				examples[i] += int64(b.Real)
+			}
+			slices.Sort(segments[i])
+		}
+
+		if !slices.Equal(segments[0], segments[1]) || predicted[0] != predicted[1] || examples[0] != examples[1] {
+			t.Errorf("step %d: %v examples with %v targets:\n%v\n%v", step, examples, predicted, segments[0], segments[1])
+		}
+	}
+
+	packed.PackedLengths = []int{20}
+	if err := s.Check(packed); err == nil {
+		t.Error("a length that cannot hold three examples is accepted")
 	}
 }

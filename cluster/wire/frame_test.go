@@ -25,7 +25,7 @@ var example = trailer{
 func TestFrameBytes(t *testing.T) {
 	const want = "64617461" + // "data"
 		"0807060504030201" + "0100000007000000" + "b004000000000000" + "02000000" + "04000000" + "05000000" +
-		"0600" + "0300" + "6300000000000000" + "03" + "0000000000" + "0b00" + "43524c4e"
+		"0600" + "0300" + "6300000000000000" + "03" + "0000000000" + "0c00" + "43524c4e"
 	got := hex.EncodeToString(example.appendTo([]byte("data")))
 	if got[:len(got)-8] != want {
 		t.Errorf("got  %s\nwant %s", got, want)

@@ -1,6 +1,7 @@
 package recipe
 
 import (
+	"iter"
 	"maps"
 	"math"
 	"slices"
@@ -12,22 +13,12 @@ import (
 // maxBuckets is the maximum number of length_buckets. Each length costs a compilation.
 const maxBuckets = 4
 
-// batchLengths simulates an epoch, and returns the length of the longest row of each micro-batch. As in training,
-// a step draws its examples at random, and sorts them by length. The simulation has a fixed seed, not the job's.
-//
-// If an example has several rows, such as a query and its documents, a lane may need several forward passes for
-// them. Each pass is padded separately, so it counts as a micro-batch here.
-func batchLengths(s job.Spec, tokens Tokens) (longest []int) {
-	// An example is represented by the lengths of its rows.
-	var examples [][]int
+// simulateSteps yields the examples of each step of an epoch, the shortest first. An example is represented by the lengths of its rows.
+// As in training, a step draws its examples at random. The simulation has a fixed seed, not the job's.
+func simulateSteps(s job.Spec, tokens Tokens) iter.Seq[[][]int] {
+	examples := slices.Clone(tokens.Groups)
 	if tokens.Groups == nil {
 		examples = slices.Collect(slices.Chunk(slices.Sorted(slices.Values(tokens.Lengths)), 1))
-	} else {
-		examples = slices.Clone(tokens.Groups)
-
-		// sequence_len has a minimum, so with very short texts it can exceed every row. tokens.Lengths has been
-		// adjusted for that, but tokens.Groups has not. Add a micro-batch of that length, so that it gets a bucket.
-		longest = []int{s.SequenceLen}
 	}
 
 	// Sort before the Fisher-Yates shuffle, so that the shuffle starts from a canonical order.
@@ -40,9 +31,31 @@ func batchLengths(s job.Spec, tokens Tokens) (longest []int) {
 		examples[i], examples[j] = examples[j], examples[i]
 	}
 
+	return func(yield func([][]int) bool) {
+		for step := range slices.Chunk(examples, s.Lanes*s.MicroBatchSize) {
+			slices.SortStableFunc(step, byLongest)
+			if !yield(step) {
+				return
+			}
+		}
+	}
+}
+
+// batchLengths simulates an epoch without padding_free, and returns the length of the longest row of each micro-batch.
+//
+// If an example has several rows, such as a query and its documents, a lane may need several forward passes for
+// them. Each pass is padded separately, so it counts as a micro-batch here.
+func batchLengths(s job.Spec, tokens Tokens) (longest []int) {
+	if tokens.Groups != nil {
+		// sequence_len has a minimum, so with very short texts it can exceed every row. tokens.Lengths has been
+		// adjusted for that, but tokens.Groups has not. Add a micro-batch of that length, so that it gets a bucket.
+		longest = []int{s.SequenceLen}
+	}
+
+	s.PaddingFree = false
 	passRows, _ := s.PassShapes()
-	for step := range slices.Chunk(examples, s.Lanes*s.MicroBatchSize) {
-		slices.SortStableFunc(step, byLongest)
+
+	for step := range simulateSteps(s, tokens) {
 		for lane := range slices.Chunk(step, s.MicroBatchSize) {
 			rows := slices.Concat(lane...)
 			slices.Sort(rows)
@@ -53,6 +66,21 @@ func batchLengths(s job.Spec, tokens Tokens) (longest []int) {
 		}
 	}
 	return longest
+}
+
+// packedLaneLengths simulates an epoch with padding_free, and returns the tokens of each lane that has any.
+func packedLaneLengths(s job.Spec, tokens Tokens) (all []int) {
+	for step := range simulateSteps(s, tokens) {
+		lengths := slices.Concat(step...)
+		slices.Reverse(lengths)
+
+		ofLane := make([]int, min(s.Lanes, len(lengths)))
+		for i, lane := range job.BalanceLanes(lengths, s.Lanes) {
+			ofLane[lane] += lengths[i]
+		}
+		all = append(all, ofLane...)
+	}
+	return all
 }
 
 // chooseLengths picks the lengths that batches are padded to, given the unpadded length of each micro-batch. The

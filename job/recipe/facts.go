@@ -39,12 +39,13 @@ type Files struct {
 
 // Base describes the base model.
 type Base struct {
-	Dir       string // directory on this machine
-	Width     int    // hidden size
-	Context   int    // context length in tokens
-	MinLength int    // the shortest sequence_len with room for the special tokens
-	HasHead   bool   // the model has a trained classification head in the format of transformers
-	Decoder   bool   // the model is decoder-only
+	Dir        string // directory on this machine
+	Width      int    // hidden size
+	Context    int    // context length in tokens
+	MinLength  int    // the shortest sequence_len with room for the special tokens
+	HasHead    bool   // the model has a trained classification head in the format of transformers
+	Decoder    bool   // the model is decoder-only
+	HasExperts bool   // the model is a mixture of experts
 
 	Pooling   string      // the pooling in the model's sentence-transformers configuration
 	Prompts   job.Prompts // the prompts in the model's sentence-transformers configuration
@@ -146,5 +147,10 @@ func NeedsAnswers(s job.Spec, t Tokens) bool {
 func NeedsLengths(r Recipe, s job.Spec) bool {
 	hasBatch := r.Has("lanes") && r.Has("micro_batch_size")
 	hasLengths := r.Has("length_buckets") && (r.Has("max_target_length") || s.TaskType != tasks.Seq2SeqLM)
-	return !s.SamplePacking && (!hasBatch || !hasLengths)
+
+	hasLanes := !mayPack(s)
+	if r.Has("padding_free") {
+		hasLanes = !s.PaddingFree || r.Has("packed_lengths")
+	}
+	return !s.SamplePacking && (!hasBatch || !hasLengths || !hasLanes)
 }

@@ -132,7 +132,7 @@ var foreignKeys = []foreignKey{
 	},
 	{alwaysOn, "average_tokens_across_devices", "the loss is always averaged over all tokens of a step"},
 	{noEffect, "dataloader_drop_last", "batches continue into the next epoch, so none is dropped"},
-	{noEffect, "pad_to_sequence_len group_by_length padding_free", "batches are padded to the next of length_buckets"},
+	{noEffect, "pad_to_sequence_len group_by_length", "batches are padded to the next of length_buckets"},
 
 	// The data
 	{different, "dataset_name pretraining_dataset train_file train_dataset data_path", "write datasets: [{path: %s}]"},

@@ -49,6 +49,26 @@ func batchKeys() []key {
 			remote:  anyValue,
 		},
 		{
+			name:         "padding_free",
+			doc:          "[true where it saves work](../guides/settings.md#lanes-of-equal-length), by the model and the lengths of the data",
+			choose:       choosePaddingFree,
+			check:        checkPaddingFree,
+			tasks:        []tasks.Task{tasks.CausalLM},
+			remote:       anyValue,
+			trainingOnly: true,
+		},
+		{
+			name:         "packed_lengths",
+			doc:          "chosen from the data, with `padding_free`",
+			choose:       choosePackedLengths,
+			unsaved:      true,
+			optional:     true,
+			check:        checkPackedLengths,
+			tasks:        []tasks.Task{tasks.CausalLM},
+			remote:       anyValue,
+			trainingOnly: true,
+		},
+		{
 			name:         "max_steps",
 			doc:          "0, `num_epochs` decides",
 			bounds:       nonNegative,
@@ -122,8 +142,11 @@ const (
 // batchSizeForData returns the batch size that suits the size of the dataset.
 func (r *resolver) batchSizeForData() int {
 	switch {
-	case r.facts.Tokens.Examples == 0, r.spec.SamplePacking: // a packed row already holds several examples
+	case r.facts.Tokens.Examples == 0:
 		return usualLanes
+	case r.spec.SamplePacking:
+		// A packed row already holds several examples, so any more than the usual rows make a large batch.
+		return roundBatch(min(r.facts.Tokens.Epoch.Count/largeBatchSteps, r.largestBatch()))
 	case r.spec.TaskType == tasks.GRPO: // each prompt becomes many rows, one per sampled answer
 		return usualLanes / 2
 	}
@@ -142,12 +165,23 @@ func (r *resolver) batchSizeForData() int {
 	limit := maxBatch
 	switch {
 	case r.spec.Method == "full":
-		limit = min(max(maxBatch, examples/largeBatchSteps), maxFullBatch, maxFullLanes*r.examplesThatFit())
+		limit = min(max(maxBatch, examples/largeBatchSteps), r.largestBatch())
 	case isTextLoRA(r.spec):
 		limit = min(max(textLoRABatch, examples/textLoRASteps), maxBatch)
 	}
+	return roundBatch(min(batch, limit))
+}
 
-	batch = min(batch, limit)
+// largestBatch returns the limit of the default batch size for any amount of data.
+func (r *resolver) largestBatch() int {
+	if r.spec.Method == "full" {
+		return min(maxFullBatch, maxFullLanes*r.examplesThatFit())
+	}
+	return maxBatch
+}
+
+// roundBatch rounds a batch size down to one that divides well into lanes.
+func roundBatch(batch int) int {
 	if batch > maxBatch {
 		// A power of two can be divided into lanes of any memory budget, and evenly among devices.
 		return 1 << (bits.Len(uint(batch)) - 1)
@@ -172,7 +206,7 @@ func (r *resolver) lanesFor(batch int) int {
 	maxPerLane := max(1, r.examplesThatFit())
 
 	preferred := usualLanes
-	hasLittleWork := batch*r.meanTokens() < usualLanes*minLaneTokens && r.facts.Base.Width <= smallWidth
+	hasLittleWork := batch*r.meanTokens() < usualLanes*minLaneTokens && r.facts.Base.Width <= smallWidth && !r.spec.SamplePacking
 	fitsHalfTheLanes := 2*batch <= usualLanes*maxPerLane
 	if hasLittleWork && fitsHalfTheLanes {
 		preferred = usualLanes / 2
@@ -198,8 +232,8 @@ func (r *resolver) lanesFor(batch int) int {
 func (r *resolver) examplesThatFit() int {
 	task := r.spec.TaskType
 
-	// A packed row fills a lane, and so do the answers to one GRPO prompt.
-	if r.facts.Tokens.Examples == 0 || r.spec.SamplePacking || task == tasks.GRPO {
+	// The answers to one GRPO prompt fill a lane.
+	if r.facts.Tokens.Examples == 0 || task == tasks.GRPO {
 		return 1
 	}
 
@@ -397,13 +431,8 @@ func checkBuckets(r *resolver) string {
 	limit := r.spec.SequenceLen
 	problem := fmt.Sprintf("%v; expected one to %d lengths from 2, ascending, the last one sequence_len (%d)", buckets, maxBuckets, limit)
 
-	if len(buckets) < 1 || len(buckets) > maxBuckets || buckets[0] < 2 {
+	if !areBuckets(buckets) {
 		return problem
-	}
-	for i := 1; i < len(buckets); i++ {
-		if buckets[i] <= buckets[i-1] {
-			return problem
-		}
 	}
 
 	// Buckets that the user has set must end at sequence_len. Default buckets end at the longest example, which may
@@ -414,4 +443,10 @@ func checkBuckets(r *resolver) string {
 		return problem
 	}
 	return ""
+}
+
+// areBuckets reports whether there are one to maxBuckets lengths, ascending from at least 2.
+func areBuckets(lengths []int) bool {
+	isAscending := slices.IsSorted(lengths) && len(slices.Compact(slices.Clone(lengths))) == len(lengths)
+	return len(lengths) >= 1 && len(lengths) <= maxBuckets && lengths[0] >= 2 && isAscending
 }

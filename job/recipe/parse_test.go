@@ -182,7 +182,8 @@ func TestParseReadsEveryKey(t *testing.T) {
 		"split_seed", "num_epochs", "warmup_steps", "reinit_weights", "unfrozen_parameters", "bottleneck", "prompt", "prefix",
 		"ia3", "feature", "init_from", "init_sha256", "temperature", "loss_type", "rpo_alpha", "max_completion_length",
 		"kl_texts", "num_generations", "simpo_gamma", "graders", "pooling", "matryoshka_dims", "beta",
-		"prompts", "default_prompt_name", "max_loss_increase", "router_aux_loss_coef",
+		"prompts", "default_prompt_name", "max_loss_increase", "router_aux_loss_coef", "offload_optimizer", "padding_free",
+		"packed_lengths",
 	}
 	for _, key := range Keys() {
 		isRequired := !strings.Contains(key, ".") && !slices.Contains(exempt, key)

@@ -90,6 +90,13 @@ func loaded(t *testing.T, fault string) (*trial, *State) {
 	return tr, s
 }
 
+func TestABadCopyOfASumIsFound_XLA(t *testing.T) {
+	tr, s := loaded(t, "1@0:copy")
+	if _, _, err := tr.reduce(s, 0); !errors.Is(err, engine.ErrBadCopy) || s.Check() != nil {
+		t.Errorf("got %v, and the state has %v; want a bad copy", err, s.Check())
+	}
+}
+
 // The device's third program is the last one before the update.
 func TestABadCopyOfTheWeightsLeavesTheStateIntact_XLA(t *testing.T) {
 	good, want := loaded(t, "")

@@ -21,6 +21,7 @@ import (
 	"carillon/model/steptime"
 	"carillon/plan"
 	"carillon/run"
+	"carillon/shard"
 )
 
 var update = flag.Bool("update", false, "write the table in "+defaultJobsPage)
@@ -147,6 +148,9 @@ func cellsOf(t *testing.T, p *plan.Plan, m steptime.Machines) []string {
 
 	s := j.memoryPlan
 	settings := fmt.Sprintf("%d x %d, rate %g, %g epochs, %v", s.Lanes, s.MicroBatchSize, s.LearningRate, s.NumEpochs, s.DeviceSettings())
+	if s.PaddingFree {
+		settings += ", padding-free"
+	}
 
 	step := j.step()
 	node := j.memoryIn(step).Node
@@ -164,7 +168,13 @@ func cellsOf(t *testing.T, p *plan.Plan, m steptime.Machines) []string {
 		humanize.Bytes(uint64(step.Copied)),
 		seconds(step.Seconds()),
 		fmt.Sprintf("%.0f %%", 100*step.Busy),
-		humanize.Comma(int64(j.tokens()/step.Seconds())))
+		humanize.Comma(int64(textTokens(j)/step.Seconds())))
+}
+
+// textTokens returns the mean number of tokens in a step, without padding.
+func textTokens(j setup) float64 {
+	const steps = 100
+	return float64(j.plan.Index().CountPadding(shard.Sampler(j.plan.Spec.SamplerConfig()), steps).Text) / steps
 }
 
 // With XLA's compiler for an L4 and the real offloading code, this job copies 0.76 GB in a step, and 153 GB without gradient

@@ -103,7 +103,7 @@ func (j setup) tokens() float64 {
 	total := 0
 	for _, lengths := range steps {
 		for _, length := range lengths {
-			total += j.memoryPlan.MicroBatchSize * length
+			total += j.memoryPlan.Passes().Rows * length
 		}
 	}
 	return float64(total) / float64(len(steps))

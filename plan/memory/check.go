@@ -5,9 +5,12 @@ import (
 	"fmt"
 	"slices"
 
+	"carillon/allreduce"
 	"carillon/backend"
 	"carillon/job"
 	"carillon/model"
+	"carillon/model/devicestate"
+	"carillon/model/steptime"
 )
 
 // TooLargeError says that a job needs more memory than a machine has.
@@ -137,7 +140,7 @@ func (j Plan) cpuWithoutCheckpointing() int64 {
 	return (all + nodes - 1) / nodes
 }
 
-// gpuPool returns twice the predicted need of a GPU, plus a margin.
+// gpuPool returns twice the predicted need of a GPU, plus room for the optimizer state and a margin.
 func (j Plan) gpuPool() int64 {
 	const margin = 2_000_000_000
 
@@ -146,7 +149,19 @@ func (j Plan) gpuPool() int64 {
 	if err != nil {
 		return 0 // A GPU cannot train the job, and its node reports the reason.
 	}
-	return 2*j.Predict().Lost.Device() + margin
+	return 2*j.Predict().Lost.Device() + j.wholeState() + margin
+}
+
+// wholeState returns what a single GPU would need to keep the optimizer state, or 0 if the job keeps that on the host anyway.
+func (j Plan) wholeState() int64 {
+	m := j.Base.Memory
+	q, err := allreduce.NewQuantizer(allreduce.Codec(j.Compression), j.Lanes)
+	if err != nil || steptime.Obstacle(j.Kind, j.Settings, m.Quantizes) != "" {
+		return 0
+	}
+
+	state := devicestate.MemoryOf(m.Buckets, m.LaneBucket, q, j.Lanes, 1)
+	return state.State + state.Update
 }
 
 // exceeds returns an error if the processes need more than hostBytes of memory. It returns nil if hostBytes is 0 (unknown).

@@ -5,6 +5,7 @@ package memory
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/dustin/go-humanize/english"
 
@@ -105,7 +106,7 @@ func (j Plan) nodeMemory(nodes int) Node {
 		{Name: "gradient sums", Host: j.sumBytes(paramBytes, m.Bucket, nodes), Hint: smaller},
 		{Name: "copies for checkpoints", Host: int64(copies) * 3 * paramBytes, Hint: smaller},
 		{
-			Name:   fmt.Sprintf("activations of %d x %d tokens", passes.Rows*passes.Max, j.LongestBucket()+j.MaxCompletionLength),
+			Name:   fmt.Sprintf("activations of %d x %d tokens", passes.Rows*passes.Max, slices.Max(passes.Lengths)),
 			Device: j.activationBytes(lanesPerDevice),
 			Hint:   j.activationsHint(),
 		},
@@ -189,7 +190,7 @@ func (j Plan) ProgramBytes() int64 {
 		return goBytes
 	}
 
-	bytes := nodeBytes + operationBytes*int64(j.Base.Memory.Operations)*int64(max(1, len(j.LengthBuckets)))
+	bytes := nodeBytes + operationBytes*int64(j.Base.Memory.Operations)*int64(len(j.Passes().Lengths))
 	if j.Kind == backend.CUDA {
 		bytes += cudaBytes
 	}

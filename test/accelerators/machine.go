@@ -83,7 +83,8 @@ func (r *run) newMachine(t *target) error {
 
 	// Copies of spread weights fill whatever memory there is. So the device gets only the predicted memory, which must be enough.
 	c.Memory = 0
-	if predicted := m.plan.Predict().Node.Device(); m.spread.Owned > 0 {
+	if m.spread.Owned > 0 {
+		predicted := m.plan.Predict().Node.Device()
 		c.Memory = predicted + (predicted - offload.Budget(predicted))
 	}
 

@@ -96,6 +96,7 @@ func TestEachKindOfJobHasOneHashWhereverItsStateIs(t *testing.T) {
 		"q32 in float32":       shardedJob(t, tasks.CausalLM, "compression=q32", "bf16=false"),
 		"LoRA":                 shardedJob(t, tasks.CausalLM, "method=lora"),
 		"DPO":                  shardedJob(t, tasks.DPO),
+		"packed lanes":         shardedJob(t, tasks.CausalLM, "padding_free=true"),
 		"fewer lanes":          shardedJob(t, tasks.CausalLM, "lanes=1"),
 		"moments that vanish":  shardedJob(t, tasks.CausalLM, "adam_beta1=0.01", "adam_beta2=0.01", "max_steps=24"),
 	} {

@@ -255,6 +255,14 @@ func TestNoJoinerGetsATentativeStep(t *testing.T) {
 			w.errorf("the joiner is at step %d, want %d", got, shardedEvalSteps)
 		}
 
+		// It has not asked for this sum only because the members' handshakes hide the step.
+		const answerHeader = 73
+		request := fmt.Appendf(nil, `{"step": %d}`, shardedEvalSteps+1)
+		answer, err := joiner.node().Request(w.ctx, roster.Member{ID: machines[0].node().ID}, "sum", request)
+		if err != nil || len(answer) > answerHeader {
+			w.errorf("a request for a tentative sum gets %d bytes, %v", len(answer), err)
+		}
+
 		for _, m := range machines {
 			m.losePower()
 		}
@@ -295,6 +303,33 @@ func TestAJoinerGetsTheStateOfTheDevices(t *testing.T) {
 		}
 
 		resume()
+		w.awaitEnd("a", time.Hour)
+		w.checkResult("a", sharded)
+	})
+}
+
+// A node that is alone on its devices has no packed sums, which a joiner needs to keep up.
+func TestTheStateIsOnTheHostDuringAJoin(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.addMachine()
+		w.mustSubmit("a", sharded, onDevices+"save_steps: 0\nmin_nodes: 1\nnodes: 2\n")
+		w.awaitStep(2)
+
+		member := w.members()[0]
+		outsider := w.net.Start("outsider", "elsewhere")
+		servesSum := func() bool {
+			request := fmt.Appendf(nil, `{"step": %d}`, member.lastHeartbeat().Step)
+			answer, err := outsider.Request(w.ctx, roster.Member{ID: member.ID}, "sum", request)
+			return err == nil && len(answer) > modelSize/2
+		}
+		w.until("the node serves a sum", 10*time.Second, servesSum)
+	})
+}
+
+func TestAWriteBackWaitsForTheUpload(t *testing.T) {
+	scenario(t, setup{pace: usual.pace, large: true}, func(w *world) {
+		w.bucket.delay.Store(int64(2 * time.Second))
+		w.train(sharded, 1, onDevices+"save_steps: 1\n", 1)
 		w.awaitEnd("a", time.Hour)
 		w.checkResult("a", sharded)
 	})

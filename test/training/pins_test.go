@@ -60,6 +60,7 @@ var pinnedJobs = []pinnedJob{
 	{"causal_lm kl", answers, "kl_weight=1 kl_texts=2"},
 	{"causal_lm packing", answers, "sample_packing=true sequence_len=48"},
 	{"causal_lm long packing", longAnswers, forThreeNodes + " sample_packing=true sequence_len=1100"},
+	{"causal_lm padding-free", answers.on(llama), "padding_free=true micro_batch_size=8"},
 	{"causal_lm noise", answers, "neftune_noise_alpha=5 token_dropout=0.2 train_on_inputs=true"},
 	{"causal_lm 4 bits", answers.on(llama), "load_in_4bit=true"},
 	{"causal_lm chunked loss", answers.on(largeVocabulary), "sequence_len=64 micro_batch_size=8 max_steps=2"},
