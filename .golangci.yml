@@ -47,7 +47,7 @@ linters:
             - "!${config-path}/model/*.go"
             - "!${config-path}/backend/*.go"
             - "!${config-path}/internal/flash/*.go"
-            - "!${config-path}/model/{cost,devicequant,precision,sentence}/*.go"
+            - "!${config-path}/model/{cost,devicechecksum,devicequant,devicestate,precision,sentence}/*.go"
             - "!${config-path}/backend/{backendtest,fakegpu,offload,xlaplugin}/*.go"
             - "!${config-path}/test/accelerators/*.go"
           deny:

@@ -59,7 +59,8 @@ func (t *Trainer) reportFailure(ctx context.Context, err error) error {
 // afterFailure handles the error that ended training, and returns the error for Run.
 //
 // If a device has failed or hangs, the state in host memory is still intact, so it is made available for an
-// emergency checkpoint. That is an earlier state if the devices had the current one. If the gradient is not finite, the devices are tested, because a faulty one may be the cause.
+// emergency checkpoint. That is an earlier state if the devices had the current one. If the gradient is not finite, the devices are
+// tested, because a faulty one may be the cause.
 func (t *Trainer) afterFailure(err error) error {
 	var followUpErr error
 	switch code := errcode.Of(err); {

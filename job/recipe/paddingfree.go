@@ -109,7 +109,8 @@ func checkPackedLengths(r *resolver) string {
 	case !areBuckets(lengths):
 		return fmt.Sprintf("%v; expected one to %d lengths from 2, ascending", lengths, maxBuckets)
 	case r.knowsData() && slices.Max(lengths) < r.longestLane():
-		return fmt.Sprintf("%v; expected a last length of at least %d, for micro_batch_size of the longest examples", lengths, r.longestLane())
+		return fmt.Sprintf("%v; expected a last length of at least %d, for micro_batch_size of the longest examples",
+			lengths, r.longestLane())
 	}
 	return ""
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/compute/dtypes/gotype"
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/support/exceptions"
@@ -232,7 +233,7 @@ func (t *temporaries) free(err error) {
 func free(all ...compute.Buffer) { _ = backend.Free(all...) }
 
 // upload copies x to a device, padded with zeros to the given dimensions.
-func upload[T dtypes.Supported](d Device, x []T, dimensions ...int) (compute.Buffer, error) {
+func upload[T gotype.Supported](d Device, x []T, dimensions ...int) (compute.Buffer, error) {
 	shape := shapes.Make(dtypes.FromGenericsType[T](), dimensions...)
 	if len(x) < shape.Size() {
 		x = slices.Concat(x, make([]T, shape.Size()-len(x)))

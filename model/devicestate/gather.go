@@ -70,7 +70,8 @@ func (g *gather) cut(owner int) (err error) {
 	}
 
 	weights := []compute.Buffer{g.slices[g.bucket][owner].vectors[0]}
-	g.pieces[owner][owner], g.checksums[owner], err = runChecked(g.devices[owner], fmt.Sprint("cut ", segments), weights, cutGraph(segments))
+	g.pieces[owner][owner], g.checksums[owner], err = runChecked(g.devices[owner],
+		fmt.Sprint("cut ", segments), weights, cutGraph(segments))
 	g.add(g.pieces[owner][owner]...)
 	return err
 }

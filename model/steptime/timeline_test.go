@@ -117,13 +117,17 @@ func TestTheEstimateDescribesARealStep_XLA(t *testing.T) {
 
 		{"sharded, slow programs", Computing, setting{sharded: true, machines: 1, devices: 4, lanes: 8, copy: 30, peer: 1, kernels: 4}},
 		{"sharded, one device", Computing, setting{sharded: true, machines: 1, lanes: 2, copy: 30, peer: 1, kernels: 4}},
-		{"sharded, unequal rows", Computing, setting{sharded: true, machines: 1, devices: 4, lanes: 4, copy: 9, peer: 9, kernels: 20, unequal: true}},
+		{"sharded, unequal rows", Computing,
+			setting{sharded: true, machines: 1, devices: 4, lanes: 4, copy: 9, peer: 9, kernels: 20, unequal: true}},
 		{"sharded, slow copies", PeerCopies, setting{sharded: true, machines: 1, devices: 4, lanes: 4, copy: 40, peer: 40, kernels: 4}},
-		{"sharded, copies as slow as programs", Computing, setting{sharded: true, machines: 1, devices: 4, lanes: 4, copy: 9, peer: 25, kernels: 9}},
+		{"sharded, copies as slow as programs", Computing,
+			setting{sharded: true, machines: 1, devices: 4, lanes: 4, copy: 9, peer: 25, kernels: 9}},
 		{"sharded, a slow link", Link, setting{sharded: true, machines: 2, devices: 2, lanes: 4, copy: 10, peer: 1, link: 25}},
 
-		{"spread", Computing, setting{lora: true, spread: true, machines: 1, devices: 4, lanes: 4, copy: 90, peer: 4, kernels: 9, memory: spreadMemory}},
-		{"spread, slow copies", PeerCopies, setting{lora: true, spread: true, machines: 1, devices: 4, lanes: 8, copy: 90, peer: 40, kernels: 4, memory: spreadMemory}},
+		{"spread", Computing,
+			setting{lora: true, spread: true, machines: 1, devices: 4, lanes: 4, copy: 90, peer: 4, kernels: 9, memory: spreadMemory}},
+		{"spread, slow copies", PeerCopies,
+			setting{lora: true, spread: true, machines: 1, devices: 4, lanes: 8, copy: 90, peer: 40, kernels: 4, memory: spreadMemory}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.useBuckets(t)

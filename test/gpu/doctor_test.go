@@ -17,7 +17,8 @@ func TestDoctorPasses(t *testing.T) {
 	needBF16(t)
 
 	file := filepath.Join(t.TempDir(), "report.txt")
-	output, err := newMachine(t, "a100,a100", "CUDAEMU_MIB=1200").withSmallBuckets().carillon("doctor", "--backend", "cuda", "--full", "--out", file)
+	output, err := newMachine(t, "a100,a100", "CUDAEMU_MIB=1200").withSmallBuckets().carillon("doctor",
+		"--backend", "cuda", "--full", "--out", file)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, output)
 	}

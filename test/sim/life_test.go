@@ -244,8 +244,10 @@ func (l *life) otherKeys() string {
 
 	placement := pick(l.random, "", onDevices, onDevices, onDevices)
 
-	return placement + fmt.Sprintf("min_nodes: %d\nmax_nodes: %d\nnodes: %d\nalgorithm: %s\nsave_steps: %d\nsave_minutes: %v\nsave_total_limit: %d\n",
-		least, most, most, algorithm, saveSteps, saveMinutes, saveLimit)
+	nodes := fmt.Sprintf("min_nodes: %d\nmax_nodes: %d\nnodes: %d\nalgorithm: %s\n", least, most, most, algorithm)
+	saving := fmt.Sprintf("save_steps: %d\nsave_minutes: %v\nsave_total_limit: %d\n", saveSteps, saveMinutes, saveLimit)
+
+	return placement + nodes + saving
 }
 
 // jobTime is the time limit for a job once the faults have stopped. It is long because nodes that have failed

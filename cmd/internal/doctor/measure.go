@@ -20,7 +20,8 @@ import (
 	"carillon/plan/estimate"
 )
 
-// measure opens the devices in this process, and benchmarks the first one and its copies to the second. The nodes of the test job must have exited.
+// measure opens the devices in this process, and benchmarks the first one and its copies to the second. The nodes of the test job
+// must have exited.
 func (d *doctor) measure(ctx context.Context, j *testJob) {
 	o := d.env.BackendOptions(0)
 	o.Name = j.choice.Name
