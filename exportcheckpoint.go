@@ -65,7 +65,8 @@ func (x *exporter) writeCheckpoint(ctx context.Context) (_ ExportResult, spec jo
 		}
 	}
 
-	wanted := export.Job{ID: m.Job, Identity: m.Identity, State: x.chosenState(m.Step, spec), Locate: x.env.Locate, Progress: x.env.Progress}
+	wanted := export.Job{ID: m.Job, Identity: m.Identity, State: x.chosenState(m.Step, spec),
+		Locate: x.env.Locate, Progress: x.env.Progress}
 	result, err := export.FromStore(ctx, store, wanted, x.Out, x.Base)
 	if errors.Is(err, export.ErrBaseMoved) {
 		// The base model's directory in the checkpoint is gone, perhaps with a cleared cache. Find the model again by

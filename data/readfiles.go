@@ -151,7 +151,10 @@ func never(int) bool  { return false }
 
 // selectRecords applies the dataset's split and limit settings. They depend on the number of records, so it first counts them.
 func (f *datasetFiles) selectRecords(ctx context.Context) (err error) {
-	f.total, err = cache.Value(f.cache, f.key("count", f.Dataset), func() (n int, _ error) {
+	whole := f.Dataset
+	whole.Limit = 0
+
+	f.total, err = cache.Value(f.cache, f.key("count", whole), func() (n int, _ error) {
 		err := f.each(ctx, "counting the records of", never, func(int, records.Record, *records.Error) error {
 			n++
 			return nil

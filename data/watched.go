@@ -175,7 +175,9 @@ type WatchedSample struct {
 
 // addWatched adds the rows of the watched files.
 func (t *Tokenized) addWatched(ctx context.Context, spec job.Spec, m Model) error {
-	evaluated := Evaluated{Task: spec.TaskType, Input: spec.Input, Tokenizer: m.Tokenizer, ContextLength: m.ContextLength - m.VirtualTokens}
+	// The nodes' memory is planned for rows of the job's own length.
+	maxLength := min(m.ContextLength-m.VirtualTokens, max(spec.SequenceLen, textRowLength))
+	evaluated := Evaluated{Task: spec.TaskType, Input: spec.Input, Tokenizer: m.Tokenizer, ContextLength: maxLength}
 
 	for i, file := range m.Watched {
 		tokens, err := TokenizeWatched(ctx, file.Examples, evaluated, spec.WatchTokens)

@@ -69,6 +69,7 @@ type Baselines struct {
 	Training   []schema.Example // the examples from TrainingSample
 	Validation *Data            // the validation set of the model's recipe
 	Result     *Result          // the evaluation of Model on Validation
+	MaxTokens  int              // the Options.MaxTokens of Result
 }
 
 // AddTFIDF adds a linear model on TF-IDF features.
@@ -149,7 +150,7 @@ func (b Baselines) AddUntuned(ctx context.Context) error {
 	}
 
 	if !m.Task.HasLabels() {
-		b.Result.start, err = EvaluateData(ctx, untuned, b.Validation, Options{})
+		b.Result.start, err = EvaluateData(ctx, untuned, b.Validation, Options{MaxTokens: b.MaxTokens})
 		return err
 	}
 	if continues {

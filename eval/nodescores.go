@@ -43,6 +43,8 @@ func (l NodeLosses) Scores() (after, before metrics.Scores) {
 		headline.Standing = metrics.FarWorse
 	case c.Standing == metrics.Better:
 		headline.Standing = metrics.Better
+	case l.After < l.Before:
+		headline.Standing = metrics.Unclear
 	default:
 		headline.Standing = metrics.NoBetter
 	}

@@ -365,7 +365,7 @@ type Evaluation struct {
 	// and none disables the measurement.
 	Watch string `json:"watch,omitempty"`
 	// WatchPoints is the number of evenly spaced steps at which forgetting is measured, including the last. Their
-	// checkpoints are kept. It does not apply if the nodes [measure forgetting](../guides/challenges/forgetting.md#how-it-is-measured)
+	// checkpoints are kept. It cannot be set if the nodes [measure forgetting](../guides/challenges/forgetting.md#how-it-is-measured)
 	// in each evaluation.
 	WatchPoints int `json:"watch_points,omitempty"`
 	// WatchTokens is the number of tokens of each Watch file on which a language model is measured. Records are sampled

@@ -51,6 +51,7 @@ func (t *training) putModel(ctx context.Context, cluster importer) (hash string,
 		if err := t.env.Locate(ctx, &dir); err != nil {
 			return "", err
 		}
+		t.uploadedFrom = dir
 	}
 
 	m, err := upload.Read(ctx, t.store, dir, names, fromHub)

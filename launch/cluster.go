@@ -255,7 +255,8 @@ func (t *training) checkIsSubmittedJob(ctx context.Context, s api.Status) error 
 		return err
 	}
 	if t.run.Identity != s.Identity {
-		return job.BadInput(fmt.Errorf("job %s is not the one that was submitted: %s", s.Job, why))
+		return job.BadInput(fmt.Errorf("job %s is not the one that was submitted: %s; to attach to it, name %s in place of the recipe",
+			s.Job, why, t.run.Dir))
 	}
 	return nil
 }

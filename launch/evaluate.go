@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"cmp"
 	"context"
 	"runtime/debug"
 
@@ -23,7 +24,7 @@ func (t *training) trained() finish.Job {
 		TotalSteps:    t.spec.TotalSteps(t.data.train),
 		TrainedHere:   isLocal,
 		HasValidation: t.data.validation > 0,
-		MissingBytes:  safetensors.MissingBytes(t.spec.BaseModel),
+		MissingBytes:  safetensors.MissingBytes(cmp.Or(t.uploadedFrom, t.spec.BaseModel)),
 		Files:         t.evalFiles,
 		Examples:      t.examples,
 
@@ -53,16 +54,17 @@ func (t *training) evaluate(ctx context.Context) error {
 // examples returns the examples for evaluating the job, and caches them. A resumed job may not have read its data
 // files yet, and then does so at the first call.
 func (t *training) examples(ctx context.Context) (*finish.Examples, error) {
-	if t.kept != nil {
-		return t.kept, nil
+	if t.kept != nil || t.keptErr != nil {
+		return t.kept, t.keptErr
 	}
 
-	if err := t.readSource(ctx); err != nil {
-		return nil, err
+	err := t.readSource(ctx)
+	if err == nil {
+		t.kept, err = finish.KeepExamples(ctx, t.env, t.plan, t.spec, t.evalFiles)
 	}
-
-	var err error
-	t.kept, err = finish.KeepExamples(ctx, t.env, t.plan, t.spec, t.evalFiles)
+	if ctx.Err() == nil {
+		t.keptErr = err
+	}
 	return t.kept, err
 }
 

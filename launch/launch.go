@@ -145,6 +145,9 @@ type training struct {
 
 	evalFiles finish.Files
 	kept      *finish.Examples // nil until t.examples loads them
+	keptErr   error            // why they cannot be loaded
+
+	uploadedFrom string // the directory with the base model's weights, if this machine has uploaded them
 
 	mlflow   *mlflow.Config  // nil unless the run reports to MLflow
 	reporter *track.Reporter // nil until startReporting is called

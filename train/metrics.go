@@ -31,7 +31,7 @@ type Evaluation struct {
 	EvalAccuracy *float64 `json:"eval_accuracy,omitempty"` // a single-label classifier's accuracy on the validation set
 
 	// EvalLosses has the validation loss of each of the recipe's datasets, and then of its test_datasets, or nil for one without
-	// validation examples. It is empty if all of these are from one dataset.
+	// validation examples. It ends with the last that has some, and is empty if all are from one dataset.
 	EvalLosses []*float64 `json:"eval_losses,omitempty"`
 
 	// WatchLosses has the loss on each file of the recipe's watch, or nil for one without examples. It is empty unless the nodes

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/gofrs/flock"
@@ -101,6 +102,9 @@ func download(ctx context.Context, store objstore.Store, hash, path string, prog
 	}
 
 	s, err := shard.OpenAs(path, hash)
+	if _, isLocal := errors.AsType[syscall.Errno](err); isLocal {
+		return nil, err
+	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%w: %w", ErrDamaged, err), os.Remove(path))
 	}

@@ -37,7 +37,8 @@ func TestEveryFieldHasABound(t *testing.T) {
 		}
 	}
 
-	requests := []any{wire.JobInfo{}, StopRequest{}, UpdateRequest{}, MetricsRequest{}, MachinesRequest{}, ImportRequest{}, ledger.LimitsUpdate{}}
+	requests := []any{wire.JobInfo{}, StopRequest{}, UpdateRequest{}, MetricsRequest{},
+		MachinesRequest{}, ImportRequest{}, ledger.LimitsUpdate{}}
 	for _, r := range requests {
 		walk(reflect.TypeOf(r), "")
 	}

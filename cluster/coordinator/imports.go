@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io"
 	"sync"
 	"time"
@@ -107,9 +108,17 @@ func (im *importer) run(r api.ImportRequest, state *fileImport) {
 		defer im.mu.Unlock()
 		state.status.Bytes = done
 	}
-	err := client.Stream(im.ctx, r.File, 0, r.File.Size, func(content io.Reader) error {
-		return upload.Import(im.ctx, im.store, r.File, content, progress)
-	})
+
+	// Two submitters may have waited for the file, and only the first is told that it has arrived.
+	isImported, err := upload.IsImported(im.ctx, im.store, r.File)
+	if err == nil && !isImported {
+		err = client.Stream(im.ctx, r.File, 0, r.File.Size, func(content io.Reader) error {
+			return upload.Import(im.ctx, im.store, r.File, content, progress)
+		})
+	}
+	if errors.Is(err, hub.ErrNeedsToken) && r.Token != client.Token {
+		err = fmt.Errorf("your token is for %s, but the coordinator's HF_ENDPOINT is %s", r.Endpoint, client.Endpoint)
+	}
 
 	im.mu.Lock()
 	defer im.mu.Unlock()

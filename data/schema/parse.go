@@ -77,6 +77,8 @@ func (p *rowParser) expected(key string) string {
 	switch {
 	case key == keyMessages:
 		return "a list of messages"
+	case p.typ == TypePretokenized:
+		return "a list of numbers"
 	case key == keyLabel && p.typ == TypeRegression:
 		return "a number"
 	case key == keyLabel:

@@ -22,6 +22,10 @@ func (p *rowParser) pretokenized(x *Example) {
 	x.TokenLabels = p.perToken(keyOutput, len(x.TokenIDs), "a token id, or -100 for no loss", func(id int32) bool {
 		return id >= 0 || id == noLoss
 	})
+	if x.TokenLabels == nil {
+		p.refuseLossMasks()
+	}
+
 	mask := p.perToken(keyInput, len(x.TokenIDs), "0 or 1", func(n int32) bool { return n == 0 || n == 1 })
 	if p.err != nil || !slices.Contains(mask, 0) {
 		return
@@ -40,6 +44,15 @@ func (p *rowParser) pretokenized(x *Example) {
 	x.TokenIDs = x.TokenIDs[from:to]
 	if x.TokenLabels != nil {
 		x.TokenLabels = x.TokenLabels[from:to]
+	}
+}
+
+// refuseLossMasks fails if the record marks its loss as TRL does. Otherwise the tokens that it has masked would be trained.
+func (p *rowParser) refuseLossMasks() {
+	for _, name := range []string{"completion_mask", "assistant_masks"} {
+		if mask, _ := records.LookUp(p.row.Fields, name); mask != nil {
+			p.fail("field %q is not supported: expected labels instead, with -100 where the mask is 0", name)
+		}
 	}
 }
 
@@ -67,6 +80,13 @@ func (p *rowParser) numbers(key, expected string, isValid func(int32) bool) []in
 
 	list := make([]int32, len(items))
 	for i, item := range items {
+		if flag, isBool := item.(bool); isBool && key == keyInput {
+			if flag {
+				list[i] = 1
+			}
+			continue
+		}
+
 		number, _ := item.(json.Number)
 		n, err := strconv.ParseInt(string(number), 10, 32)
 		if err != nil || !isValid(int32(n)) {

@@ -48,9 +48,9 @@ func TestTheValidationSetIsLimitedInTokens(t *testing.T) {
 		{Examples: 1_000_000}:                     1000,
 		{Examples: 1_000_000, MeanTokens: 100}:    1000,
 		{Examples: 1_000_000, MeanTokens: 1000}:   250,
-		{Examples: 1_000_000, MeanTokens: 50_000}: 50,
+		{Examples: 1_000_000, MeanTokens: 50_000}: 10,
 		{Examples: 900, MeanTokens: 2500}:         100,
-		{Examples: 200, MeanTokens: 50_000}:       0.2,
+		{Examples: 40, MeanTokens: 50_000}:        0.2,
 	} {
 		if got := split.ValidationSize(); got != want {
 			t.Errorf("%+v: %v, want %v", split, got, want)

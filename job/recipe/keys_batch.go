@@ -50,7 +50,7 @@ func batchKeys() []key {
 		},
 		{
 			name:         "padding_free",
-			doc:          "[true where it saves work](../guides/settings.md#lanes-of-equal-length), by the model and the lengths of the data",
+			doc:          "[true where it saves work](../guides/settings.md#lanes-of-equal-length), by the model and the data",
 			choose:       choosePaddingFree,
 			check:        checkPaddingFree,
 			tasks:        []tasks.Task{tasks.CausalLM},

@@ -121,7 +121,7 @@ func (s Split) ValidationSize() float64 {
 	// a single example from deciding it.
 	const (
 		enoughTokens = 250_000
-		minExamples  = 50
+		minExamples  = 10
 	)
 
 	size := validationSizeByCount(s.Examples)

@@ -92,6 +92,11 @@ func Parse(file string, text []byte) (Recipe, error) {
 func New(base string, data job.Dataset) Recipe {
 	stem, _, _ := strings.Cut(job.BaseName(data.Path), ".")
 
+	// A pattern such as part-*.jsonl gives the name "part".
+	if wildcard := strings.IndexAny(stem, "*?[{"); wildcard >= 0 {
+		stem = strings.TrimRight(stem[:wildcard], "-_")
+	}
+
 	r := named(data.Path, stem)
 	r.store(keysByName["base_model"], base, FromFlag)
 	r.store(keysByName["datasets"], []job.Dataset{data}, FromFlag)

@@ -428,6 +428,9 @@ func (t Task) Wording() Wording {
 // LinearModel returns the linear model that method feature fits for the task, or "" if there is none.
 func (t Task) LinearModel() LinearModel { return t.row().linear }
 
+// IsLanguageModeling reports whether the task's loss is the cross-entropy of tokens, and not a comparison of answers.
+func (t Task) IsLanguageModeling() bool { return t.PredictsTokens() && !t.HasGroups() }
+
 // HasGroups reports whether the task's examples are groups of rows.
 func (t Task) HasGroups() bool { return t.row().groups != nil }
 

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"carillon/backend"
-	"carillon/eval"
 	"carillon/job/tasks"
 )
 
@@ -36,8 +35,7 @@ func (e *evaluator) isRequired() bool {
 // tokenLimit returns eval.Options.MaxTokens for the validation set. Only a language model is scored on a sample: the nodes have its
 // whole loss, whereas other tasks have metrics that the nodes do not compute.
 func (e *evaluator) tokenLimit(kept *Examples) int {
-	isLanguageModel := e.Spec.TaskType.PredictsTokens() && !e.Spec.TaskType.HasGroups()
-	if !isLanguageModel || !e.Spec.IsJudgedByLoss() || e.isRequired() || kept.validationTokens <= scoredTokens {
+	if !e.Spec.TaskType.IsLanguageModeling() || !e.Spec.IsJudgedByLoss() || e.isRequired() || kept.validationTokens <= scoredTokens {
 		return 0
 	}
 
@@ -118,14 +116,11 @@ func (e *evaluator) work(ctx context.Context) work {
 	case e.Spec.TaskType == tasks.GRPO:
 		tokens += generatedToken * len(kept.validation.Examples) * e.Spec.MaxCompletionLength
 	case options.Answers > 0:
-		tokens += generatedToken * min(options.Answers, len(kept.validation.Examples)) * answerLength(options, e.Spec.Input.AnswerLength)
+		length := cmp.Or(options.MaxNewTokens, e.Spec.Input.AnswerLength)
+		tokens += generatedToken * min(options.Answers, len(kept.validation.Examples)) * length
 	}
 
 	// The base model, or a baseline on its embeddings, reads about as much as the result.
 	w.tokens += 2 * tokens
 	return w
-}
-
-func answerLength(options eval.Options, trained int) int {
-	return cmp.Or(options.MaxNewTokens, trained)
 }

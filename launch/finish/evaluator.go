@@ -47,6 +47,9 @@ func (j Job) Evaluate(ctx context.Context) error {
 	if err := e.evaluate(ctx); err != nil {
 		r.NotEvaluated = err.Error()
 	}
+	if r.ValidationLoss == nil {
+		r.ValidationLoss = evaluations[e.exportedStep()].EvalLoss
+	}
 	if losses, known := e.nodeLosses(); known && r.Scores == nil {
 		e.takeNodeScores(losses)
 	}
@@ -176,7 +179,8 @@ func (e *evaluator) evalOptions() eval.Options {
 	case e.NoDiagnostics, e.Spec.TaskType == tasks.GRPO:
 		return eval.Options{MaxTokens: e.maxTokens}
 	case e.Answers == 0:
-		return eval.Options{Answers: sampleAnswers, MaxNewTokens: min(sampleAnswerTokens, e.Spec.Input.AnswerLength), MaxTokens: e.maxTokens}
+		return eval.Options{Answers: sampleAnswers, MaxNewTokens: min(sampleAnswerTokens, e.Spec.Input.AnswerLength),
+			MaxTokens: e.maxTokens}
 	}
 	return eval.Options{Answers: e.Answers, MaxTokens: e.maxTokens}
 }
@@ -257,6 +261,7 @@ func (e *evaluator) addBaselines(ctx context.Context, m *predict.Model, d *eval.
 		Training:   examples.trainingSample,
 		Validation: d,
 		Result:     result,
+		MaxTokens:  e.maxTokens,
 	}
 
 	tfidfErr := baselines.AddTFIDF(ctx)

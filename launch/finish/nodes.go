@@ -22,8 +22,7 @@ func (e *evaluator) exportedStep() uint64 { return cmp.Or(e.Run.BestStep, e.Run.
 // the model, or if the metrics of either step were lost.
 func (e *evaluator) nodeLosses() (losses eval.NodeLosses, ok bool) {
 	r := e.Run
-	isLanguageModel := r.Task.PredictsTokens() && !r.Task.HasGroups()
-	if !isLanguageModel || !e.Spec.IsJudgedByLoss() || r.InitialValidationLoss == nil || r.ValidationLoss == nil {
+	if !r.Task.IsLanguageModeling() || !e.Spec.IsJudgedByLoss() || r.InitialValidationLoss == nil || r.ValidationLoss == nil {
 		return losses, false
 	}
 

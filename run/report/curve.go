@@ -85,7 +85,11 @@ func datasetLines(r run.Record, steps run.Curve) (lines []string) {
 	name := last.LossName()
 
 	for i, d := range slices.Concat(spec.Datasets, spec.TestDatasets) {
-		if i >= min(len(first.EvalLosses), len(last.EvalLosses)) || first.EvalLosses[i] == nil || last.EvalLosses[i] == nil {
+		hasLoss := i < min(len(first.EvalLosses), len(last.EvalLosses)) && first.EvalLosses[i] != nil && last.EvalLosses[i] != nil
+		if !hasLoss {
+			if spec.TestDatasets == nil {
+				lines = append(lines, fmt.Sprintf("%s has no example in the validation set", d.Path))
+			}
 			continue
 		}
 

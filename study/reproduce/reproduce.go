@@ -168,7 +168,7 @@ func (x *reproduction) recipe() (carillon.Recipe, error) {
 	for _, change := range x.Changes {
 		if !movesInput.MatchString(change) {
 			return carillon.Recipe{}, job.BadInput(fmt.Errorf(
-				"%s would be another job; expected base_model, init_from, or a path such as datasets.0.path", change))
+				"%s would be another job; expected base_model, init_from, watch, or a path such as datasets.0.path", change))
 		}
 	}
 
@@ -177,8 +177,14 @@ func (x *reproduction) recipe() (carillon.Recipe, error) {
 		return recipe, err
 	}
 
-	changes := append(slices.Clone(x.Changes), "output_dir="+x.Out, "store=", "probes=", "watch=none", "init_sha256=",
+	changes := append(slices.Clone(x.Changes), "output_dir="+x.Out, "store=", "probes=", "init_sha256=",
 		"cpu_threads=0", "min_nodes=1", "max_nodes=0", fmt.Sprint("nodes=", max(1, x.Nodes)))
+
+	// The watched files are needed only if they are part of the tokenized dataset.
+	if !x.recorded.NodesWatch() {
+		changes = append(changes, "watch=none")
+	}
+
 	recipe.Name = x.run.Job
 	if cluster, inCluster := x.Runner.(carillon.Cluster); inCluster {
 		// The cluster's store may still hold the original job, so the new job needs another name.
@@ -191,4 +197,4 @@ func (x *reproduction) recipe() (carillon.Recipe, error) {
 }
 
 // movesInput matches a change that only says where an input is.
-var movesInput = regexp.MustCompile(`^(base_model|init_from|(test_)?datasets(\.\d+)?\.path)=`)
+var movesInput = regexp.MustCompile(`^(base_model|init_from|watch|(test_)?datasets(\.\d+)?\.path)=`)

@@ -161,6 +161,18 @@ func TestChangedRecordsOfTheRun(t *testing.T) {
 	expect(t, r, Options{Steps: 5}, true, "steps 1 to 4 ", "2 of these steps have no record", "steps 5 to 5 are not checked")
 }
 
+func TestALanguageModelIsReproducedWithItsWatchedFile(t *testing.T) {
+	watched := filepath.Join(t.TempDir(), "watched.jsonl")
+	must(0, os.WriteFile(watched, []byte(`{"text": "bell"}`+"\n"), 0o644))
+
+	recipe := newRecipe(t, "task_type=causal_lm", "datasets.0.type=text", "datasets.0.input=text", "max_steps=2", "watch="+watched)
+	r := train(t, recipe, carillon.TrainOptions{})
+
+	moved := filepath.Join(t.TempDir(), "watched.jsonl")
+	must(0, os.Rename(watched, moved))
+	expect(t, r, Options{Changes: []string{"watch=" + moved}}, true, "the weights have the run's hash")
+}
+
 func TestEveryKindOfRunIsEqual(t *testing.T) {
 	testtool.Long(t)
 	best := []string{"load_best_model_at_end=true", "eval_steps=1", "learning_rate=0.3"}

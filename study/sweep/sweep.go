@@ -108,7 +108,9 @@ func withoutTestSet(p *carillon.Plan) []string {
 		return nil
 	}
 
-	size := cmp.Or(recipe.Split{Examples: p.Report().Examples}.ValidationSize(), 0.2)
+	report := p.Report()
+	split := recipe.Split{Examples: report.Examples, MeanTokens: report.Tokens / max(1, report.Examples)}
+	size := cmp.Or(split.ValidationSize(), 0.2)
 	return []string{"test_datasets=[]", fmt.Sprint("val_set_size=", size)}
 }
 

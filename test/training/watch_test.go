@@ -26,7 +26,8 @@ func TestTheNodesMeasureForgetting(t *testing.T) {
 			long := k.file(t, 200, 3, "the bell of the morning ")
 			train := func(set ...string) *carillon.Run {
 				r := k.recipe(t, test, append(set, "sequence_len=16", "eval_steps=2", "load_best_model_at_end=true")...)
-				return must(carillon.Train(t.Context(), env, must(carillon.NewPlan(t.Context(), env, r)), carillon.TrainOptions{Answers: -1}))
+				return must(carillon.Train(t.Context(), env, must(carillon.NewPlan(t.Context(), env, r)),
+					carillon.TrainOptions{Answers: -1}))
 			}
 
 			unwatched := train()
@@ -66,7 +67,8 @@ func TestAJobWithoutValidationSetIsWatched(t *testing.T) {
 	}
 
 	// The watched records are in the job's tokenized dataset, so they cannot change.
-	_, err := carillon.Train(t.Context(), env, must(carillon.Resume(t.Context(), env, must(r.With("watch=none")), nil)), carillon.TrainOptions{})
+	_, err := carillon.Train(t.Context(), env, must(carillon.Resume(t.Context(), env, must(r.With("watch=none")), nil)),
+		carillon.TrainOptions{})
 	if !isInputError(err) || !strings.Contains(err.Error(), `watch is "none" here and "general" there`) {
 		t.Errorf("resuming with another watch: %v", err)
 	}

@@ -211,7 +211,8 @@ func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, store string) (err 
 	}
 
 	if r.NotEvaluated != "" {
-		cmd.PrintErrf("the result is not evaluated here: %s\nevaluate it with: carillon eval %s\n", r.NotEvaluated, shellescape.Quote(r.Dir))
+		cmd.PrintErrf("the result is not evaluated here: %s\nevaluate it with: carillon eval %s\n",
+			r.NotEvaluated, shellescape.Quote(r.Dir))
 	}
 	return err
 }
