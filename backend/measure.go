@@ -60,6 +60,7 @@ func MeasurePeerCopies(from, to *Backend, size int) (float64, error) {
 	programs := NewPrograms(to.compute)
 	defer programs.Close()
 
+	before := to.Offload().Stats().Peer
 	took, err := MedianTime(5, func() error {
 		copied, err := to.Offload().CopyFrom(source)
 		if err != nil {
@@ -75,6 +76,9 @@ func MeasurePeerCopies(from, to *Backend, size int) (float64, error) {
 		}
 		return errors.Join(err, Free(append(first, copied)...))
 	})
+	if err == nil && to.Offload().Stats().Peer == before {
+		err = offload.ErrNoDirectCopies
+	}
 	return float64(size) / took.Seconds(), errors.Join(err, source.Finalize())
 }
 

@@ -52,6 +52,8 @@ type Device struct {
 	options   Options
 	checksums Checksums // set if the device is part of a Spread
 
+	hasFailedPeerCopy atomic.Bool // only the first failure is logged
+
 	running lock // held while a program runs
 
 	mu       lock // guards the fields below, and those of all buffers

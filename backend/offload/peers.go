@@ -8,6 +8,8 @@ import (
 
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/shapes"
+
+	"carillon/internal/errcode"
 )
 
 // This file copies buffers from one device of a machine to another, without the host. On some machines, such copies silently
@@ -19,8 +21,13 @@ type peerCopier interface {
 }
 
 // copyFromPeer copies a buffer of the wrapped backend from another device to this one.
-func (d *Device) copyFromPeer(source compute.Buffer) (compute.Buffer, error) {
+func (d *Device) copyFromPeer(source compute.Buffer) (_ compute.Buffer, err error) {
 	defer d.span(PeerSpan)()
+	defer func() {
+		if err != nil && !d.hasFailedPeerCopy.Swap(true) {
+			d.options.Log.Warn("a direct copy from another device has failed, and passes through the host instead", "error", err)
+		}
+	}()
 
 	if copier, ok := d.Backend.(peerCopier); ok {
 		return copier.CopyFrom(source, d.options.Number)
@@ -35,10 +42,13 @@ type peerSource interface {
 
 var errNotOnPeer = errors.New("the other device does not have the values")
 
+// ErrNoDirectCopies is for callers that find in Stats that their copies have all passed through the host.
+var ErrNoDirectCopies = errors.New("the devices cannot copy to each other directly")
+
 // CopyFrom returns a copy on d of a buffer of another Device. Both devices may run programs meanwhile. The caller must check
 // the copy.
 //
-// If a direct copy is not possible, the values pass through the host. An error is therefore always one of the other device.
+// If a direct copy is not possible, the values pass through the host. Any error therefore comes from the source device.
 func (d *Device) CopyFrom(other compute.Buffer) (compute.Buffer, error) {
 	source := other.(*buffer)
 	b := &buffer{device: d, shape: source.shape, role: working}
@@ -95,7 +105,8 @@ func (b *buffer) copyTo(d *Device) (copied compute.Buffer, err error) {
 // Spread holds weights that are too large for one device. Each tensor has an owner, which keeps it for good. The other devices copy
 // it from there when they need it, and keep it as long as they have room. The host keeps a copy as well, for when the owner fails.
 //
-// Each copy is checked before a program reads it. After a wrong one, all devices use the host's copies.
+// Each copy is checked before a program reads it. After a wrong one, the devices copy from the host instead. An owner keeps its
+// tensors even then: if one of them is damaged, the owner must go on failing its test batch.
 type Spread struct {
 	devices []*Device
 	limit   int64 // the bytes that each device may own
@@ -138,6 +149,9 @@ func (s *Spread) Add(flat any, shape shapes.Shape) ([]compute.Buffer, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := source.verify(s.devices[(owner+1)%len(s.devices)], flat, shape); err != nil {
+		return nil, err
+	}
 	s.owned[owner] += original.size()
 
 	for _, b := range asBuffers(all) {
@@ -177,6 +191,21 @@ func (b *buffer) share(s *Spread) (*sharedTensor, error) {
 
 	t.checksum = sums[0]
 	return t, nil
+}
+
+// verify compares the checksum with that of a second upload, to another device. Otherwise a wrong upload would reach all devices
+// with a matching checksum, and their test batches would agree.
+func (t *sharedTensor) verify(other *Device, flat any, shape shapes.Shape) error {
+	b := other.Weights(shape, func() any { return flat })
+	sums, err := other.checksums([]compute.Buffer{b})
+	if err := errors.Join(err, b.Finalize()); err != nil {
+		return err
+	}
+
+	if sums[0] != t.checksum {
+		return errcode.New(errcode.WrongResults, "two devices have received different values from the host")
+	}
+	return nil
 }
 
 // withdraw waits for the copies in progress, and prevents further ones.

@@ -13,6 +13,7 @@ import (
 	"carillon/backend/backendtest"
 	"carillon/backend/fakegpu"
 	"carillon/backend/offload"
+	"carillon/internal/errcode"
 )
 
 // emptyChain returns a chain without weights, on a fake GPU with the given units of memory, and a fault as for fakegpu.ParseFault.
@@ -106,6 +107,17 @@ func TestAWrongCopyIsReplacedFromTheHost(t *testing.T) {
 	healthy.forward(t, false)
 	if peer := healthy.Stats().Peer; peer > 0 {
 		t.Errorf("the other device has still copied %d bytes", peer)
+	}
+}
+
+func TestAWrongUploadToTheOwnerIsFound(t *testing.T) {
+	ofChangedValues := func(all []compute.Buffer) ([]uint64, error) { return make([]uint64, len(all)), nil }
+
+	devices := []*offload.Device{emptyChain(t, 10, "").Device, emptyChain(t, 10, "").Device}
+	s := offload.NewSpread(devices, []offload.Checksums{ofChangedValues, sumsOfBits}, 6*unit)
+
+	if _, err := s.Add(filled(1), vector); errcode.Of(err) != errcode.WrongResults {
+		t.Errorf("got %v, want an error about wrong results", err)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/backend"
+	"carillon/backend/offload"
 	"carillon/checkpoint"
 	"carillon/engine"
 	"carillon/internal/parallel"
@@ -25,11 +26,22 @@ import (
 var ErrInexact = errors.New("the devices' update differs from the host's")
 
 // SelfTest runs two steps on a small made-up state, on the devices and on the host, and compares the results. It returns
-// engine.ErrBadCopy if a copy between two devices changes values, ErrInexact if their arithmetic differs, or the error of a device.
-// The job has the given quantizer and number of lanes. SelfTest does not call Device.SetWeights.
+// engine.ErrBadCopy if a copy between two devices changes values, offload.ErrNoDirectCopies if it passes through the host,
+// ErrInexact if their arithmetic differs, or the error of a device. The job has the given quantizer and number of lanes. SelfTest does
+// not call Device.SetWeights.
 func SelfTest(devices []Device, q allreduce.Quantizer, lanes int) error {
 	const blocksPerDevice = 16
-	return newTrial(devices, q, lanes, (len(devices)*blocksPerDevice-1)*allreduce.Block+77).run(2)
+	received := func() int64 { return devices[0].Memory.Stats().Peer }
+
+	before := received()
+	if err := newTrial(devices, q, lanes, (len(devices)*blocksPerDevice-1)*allreduce.Block+77).run(2); err != nil {
+		return err
+	}
+
+	if len(devices) > 1 && received() == before {
+		return offload.ErrNoDirectCopies
+	}
+	return nil
 }
 
 // trial compares a state on devices with one on the host. Its values have every magnitude, down to denormals and zero.
