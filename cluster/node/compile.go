@@ -131,7 +131,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 		return nil, withDeviceCode(err)
 	}
 
-	sharding, err := shardingOf(set, be.Choice(), settings, memory)
+	sharding, err := shardingOf(set, be.Choice(), settings, spread, memory)
 	if err != nil {
 		return nil, withDeviceCode(err)
 	}

@@ -19,18 +19,21 @@ type sharding struct {
 	obstacle string // why the state must stay on the host, or ""
 	job      steptime.Job
 	device   steptime.Device
+	spread   steptime.Spread
 }
 
 // shardingOf tests whether the devices can keep the optimizer state. It returns nil if the job is too small for the question to
 // arise, unless its recipe has asked for the devices.
-func shardingOf(set *devices.Set, c backend.Choice, settings model.Settings, memory func() (model.Memory, error)) (train.Sharding, error) {
+func shardingOf(
+	set *devices.Set, c backend.Choice, settings model.Settings, spread steptime.Spread, memory func() (model.Memory, error),
+) (train.Sharding, error) {
 	quantizes := set.Model.QuantizesOnDevice
 	isRequested := settings.OffloadOptimizer != nil && !*settings.OffloadOptimizer
 	if !quantizes && !isRequested {
 		return nil, nil
 	}
 
-	s := &sharding{Set: set, obstacle: steptime.Obstacle(c.Kind, settings, quantizes), device: steptime.AssumedDevice(c)}
+	s := &sharding{Set: set, obstacle: steptime.Obstacle(c.Kind, settings, quantizes), device: steptime.AssumedDevice(c), spread: spread}
 	if s.obstacle != "" {
 		return s, nil
 	}
@@ -66,7 +69,7 @@ func (s *sharding) Choose(nodes, lanes, devices int) (onDevices bool, why string
 	}
 
 	m := steptime.Machines{Count: nodes, Devices: devices, Device: s.device, Cores: runtime.GOMAXPROCS(0)}
-	placement := steptime.PlaceState(s.job, m, max(1, lanes))
+	placement := steptime.PlaceState(s.job, m, max(1, lanes), s.spread)
 	return placement.OnDevices, placement.Why
 }
 

@@ -44,13 +44,14 @@ const worthSharding = 0.95
 
 // PlaceState decides where one of the machines keeps the state, if it computes the given number of lanes. It takes the devices if
 // the state fits beside the longest rows, and a step is faster. The speed of the network is left out, because nodes do not know it.
-func PlaceState(j Job, m Machines, lanes int) Placement {
+// spread is that of the frozen weights, which was decided when they were loaded.
+func PlaceState(j Job, m Machines, lanes int, spread Spread) Placement {
 	if why := Obstacle(m.Device.Kind, j.Settings, j.Memory.Quantizes); why != "" {
 		return Placement{Why: why}
 	}
 
 	j = j.withLongestRows(lanes * m.Count)
-	j.spread = j.spreadOn(m, lanes)
+	j.spread = spread
 
 	state := j.stateMemory(m.Devices)
 	peak := j.Memory.StepPeak(j.Settings, ceilDiv(lanes, m.Devices))
@@ -90,10 +91,6 @@ type Spread struct {
 	Limit int64 // what it may own
 	Owned int64 // what it does own
 	Saved int64 // what the other devices own, less the room for the copies that it is using
-}
-
-func (j Job) spreadOn(m Machines, lanes int) Spread {
-	return SpreadOf(j.Memory, j.Settings, j.DeviceMemory, m, lanes)
 }
 
 // SpreadOf spreads the frozen weights if a step does not fit into deviceMemory bytes otherwise, and NVLink connects the devices.

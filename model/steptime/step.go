@@ -106,10 +106,10 @@ func busiest(all []Resource) Resource {
 // Of estimates the mean step of a job. Each step waits for its slowest device.
 func Of(j Job, m Machines) Step {
 	lanes := ceilDiv(j.lanes(), m.Count)
-	placement := PlaceState(j, m, lanes)
+	j.spread = SpreadOf(j.Memory, j.Settings, j.DeviceMemory, m, lanes)
 
+	placement := PlaceState(j, m, lanes, j.spread)
 	j.stateOnDevices = placement.OnDevices
-	j.spread = j.spreadOn(m, lanes)
 
 	s := m.rates().meanStep(j)
 	s.Placement = placement
