@@ -63,7 +63,7 @@ func modelKeys() []key {
 		},
 		{
 			name:            "offload_optimizer",
-			doc:             "[false where that is faster](../cluster/large-models.md#where-the-optimizer-state-is)",
+			doc:             "[the GPUs, if the state fits and they are faster](../cluster/large-models.md#where-the-optimizer-state-is)",
 			remote:          anyValue,
 			trainingOnly:    true,
 			outsideIdentity: true,
