@@ -36,7 +36,7 @@ var (
 )
 
 // IsTransient reports whether the work can be repeated after an error: its context has ended, one of several devices has failed, or
-// a copy between two of them.
+// a copy between two of them was wrong.
 func IsTransient(err error) bool {
 	return errors.Is(err, errInterrupted) || errors.Is(err, errDeviceLost) || errors.Is(err, ErrBadCopy)
 }

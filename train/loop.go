@@ -219,7 +219,7 @@ func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) erro
 		}
 
 		mayContinue := func() bool { return t.saving.mayContinue(t.placement.wantsDevices()) }
-		if err := t.health.idle(ctx, mayContinue); err != nil {
+		if err := t.awaitCommit(ctx, mayContinue); err != nil {
 			return err
 		}
 		if t.saving.finished() { // Early stopping has made this step the last one.
@@ -239,16 +239,45 @@ func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) erro
 	}
 }
 
+// awaitCommit waits until ready returns true, which depends on the commit of a checkpoint. Other members may already be in a
+// tentative step, so the wait counts as progress.
+func (t *Trainer) awaitCommit(ctx context.Context, ready func() bool) error {
+	errStillWaiting := errors.New("still waiting")
+
+	for {
+		limited, cancel := context.WithTimeoutCause(ctx, memberTimeout/10, errStillWaiting)
+		err := t.health.idle(limited, ready)
+		cancel()
+
+		if !errors.Is(err, errStillWaiting) {
+			return err
+		}
+		t.liveness.work.Add(1)
+	}
+}
+
+// writeBackForPeer brings the host's vectors up to date for a node that has asked for the state. A lasting fault shows again at the
+// next checkpoint, and is handled there.
+func (t *Trainer) writeBackForPeer() error {
+	err := t.saving.withState(t.saving.writeBack)
+	if err != nil && !errors.Is(err, errStopped) {
+		t.cfg.Log.Error("the state cannot be copied from the devices for another node", "error", err)
+	}
+	return err
+}
+
 // nextOptimizer moves the state to where the next step is to update it.
 func (t *Trainer) nextOptimizer(ctx context.Context) (optimizer, error) {
 	if t.placement.wantsDevices() {
 		return t.placement.toDevices()
 	}
 
-	// The other members do not return to an earlier step, so this one must keep its tentative steps.
-	if err := t.health.idle(ctx, func() bool { return t.saving.mayContinue(false) }); err != nil {
+	// Wait for the commit, because moving to the host would discard the tentative steps.
+	if err := t.awaitCommit(ctx, func() bool { return t.saving.mayContinue(false) }); err != nil {
 		return nil, err
 	}
+
+	// If its own write-back failed, toHost would return to an earlier step without an error. On a running roster, that must be one.
 	if err := t.saving.withState(t.saving.writeBack); err != nil {
 		return nil, err
 	}

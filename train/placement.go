@@ -9,7 +9,7 @@ import (
 	"carillon/train/optim"
 )
 
-// The devices are a write-back cache of the host's state (cluster/PROTOCOL.md#the-devices-borrow-the-state). They have it only
+// The devices are a write-back cache of the host's state (cluster/PROTOCOL.md#the-state-may-be-sharded). They have it only
 // while the node runs steps on a roster. Catching up, restoring, saving and serving know only the host's vectors.
 
 // Sharding can move a node's state to its devices.

@@ -274,6 +274,14 @@ func (r *replica) confirm(saved uint64) {
 	}
 }
 
+// hideDeviceSteps makes the steps since the last write-back tentative again, because they can no longer be saved.
+func (r *replica) hideDeviceSteps() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	r.setTentative(r.behind != nil)
+}
+
 // setTentative says whether the steps since the last write-back are hidden. r.mu is held.
 func (r *replica) setTentative(tentative bool) {
 	r.tentative = tentative

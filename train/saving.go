@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"carillon/checkpoint"
+	"carillon/engine"
 	"carillon/job"
 	"carillon/shard"
 )
@@ -20,8 +21,7 @@ const noRank = -1
 // Each member stores a share of a checkpoint's chunks, which depends on its rank and on the size of the roster. The
 // leader commits the checkpoint once all chunks are stored.
 //
-// Every change of the state goes through changeState, so no checkpoint sees half an update. saving is safe for
-// concurrent use.
+// Every change of the state holds stateLock, so no checkpoint sees half an update. saving is safe for concurrent use.
 type saving struct {
 	spec      job.Spec
 	steps     uint64 // number of steps in the whole job
@@ -252,7 +252,7 @@ func (s *saving) saveIfUrgent(rank, size int) error {
 // If the store is down, the checkpoint is abandoned.
 //
 // A checkpoint that the job requires must not be abandoned, so for those awaitStored returns at once. This is safe, because
-// no step starts before such a checkpoint is committed.
+// no step changes the host's vectors before such a checkpoint is committed.
 func (s *saving) awaitStored() error {
 	if s.isNeeded(s.current(), s.replica.step()) {
 		return nil
@@ -273,6 +273,13 @@ func (s *saving) saveLast(rank, size int) error {
 	}
 
 	err := s.save(rank, size, true)
+	if engine.IsTransient(err) {
+		// A device has failed. The state that the host has may still be newer than the last checkpoint.
+		s.replica.hideDeviceSteps()
+		s.mark(func(m *saveMarks) { m.savedLocally = min(m.savedLocally, s.replica.confirmedStep()) })
+		err = s.save(rank, size, true)
+	}
+
 	s.mark(func(m *saveMarks) { m.stopped = true })
 	s.reporter.Changed()
 

@@ -110,7 +110,7 @@ func (s *stateServer) setTentative(tentative bool) {
 	s.tentative = tentative
 }
 
-// sumMemory returns a recycled buffer for a step's encoded sum, which the caller later passes to publish. This
+// sumMemory returns a recycled buffer for a step's encoded sum, which the caller later passes to keepSum. This
 // saves full fine-tuning from allocating hundreds of megabytes in each step.
 func (s *stateServer) sumMemory(step uint64, alone bool) []byte {
 	s.mu.Lock()

@@ -180,7 +180,7 @@ func (p *partialState) endStep(result proof, updated bool) {
 	p.noteProof(result)
 }
 
-// fetchState fetches the state of the given members, which may continue training, and returns it with its hash.
+// fetchState fetches the state of the given members, which may continue training, and returns it with its checksums.
 // It reuses the memory of dst, which must be an empty state. After an error, the next call resumes the transfer.
 func (f *fetcher) fetchState(ctx context.Context, from []roster.Member, dst State) (_ State, checksums checkpoint.Checksums, _ error) {
 	if f.partial == nil {

@@ -214,7 +214,7 @@ func New(cfg Config) (*Trainer, error) {
 	t.membership = newMembership(cfg.Self, t.replica.confirmedStep, t.changes)
 	t.server.roster = t.membership.roster
 	t.saving = newSaving(cfg, t.replica, &t.liveness.work, t.engine.ClosePasses)
-	t.server.writeBack = func() error { return t.saving.withState(t.saving.writeBack) }
+	t.server.writeBack = t.writeBackForPeer
 	t.catchUp = newCatchUp(cfg, t.saving, t.membership, t.liveness, t.activity)
 	t.drill = &drill{holdAfter: cfg.HoldAfter, membership: t.membership, reporter: cfg.Reporter, changes: t.changes}
 

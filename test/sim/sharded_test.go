@@ -19,7 +19,7 @@ import (
 	"carillon/train/roster"
 )
 
-// This file is about an optimizer state on the devices (cluster/PROTOCOL.md#the-devices-borrow-the-state).
+// This file is about an optimizer state on the devices (cluster/PROTOCOL.md#the-state-may-be-sharded).
 
 // onDevices is the key that moves the state of a recipe with bf16 to the devices.
 const onDevices = "offload_optimizer: false\n"
@@ -241,6 +241,34 @@ func TestStepsWaitForACheckpointThatMayEndTheJob(t *testing.T) {
 			w.errorf("step %d is done, want %d", got, shardedEvalSteps)
 		}
 		w.bucket.delay.Store(0)
+	})
+}
+
+// The fourth member has its state on the host, and waits for the commit while the others are in a tentative step.
+func TestAMemberThatAwaitsACommitIsNotTakenForHung(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		slowStore(w, 4, sharded)
+		w.bucket.down.Add(1)
+		sleep(w.ctx, 15*time.Minute)
+
+		w.bucket.down.Add(-1)
+		w.bucket.delay.Store(0)
+		w.awaitEnd("a", time.Hour)
+		w.checkNoForcedRoster()
+		w.checkResult("a", sharded)
+	})
+}
+
+func TestANodeStopsInOrderIfItsWriteBackFails(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		n := w.train(sharded, 1, onDevices+"save_steps: 0\n", shardedEvalSteps+2)[0].node()
+		n.fault.Store(failsToDownload)
+
+		w.cancel("a")
+		end := w.awaitEnd("a", time.Hour)
+		if hb := n.lastHeartbeat(); end.Error != "" || hb.Error != "" || !hb.Stopped {
+			w.errorf("the job has ended with %+v, and the node's last heartbeat is %+v", end, hb)
+		}
 	})
 }
 
