@@ -273,8 +273,10 @@ func TestANodeStopsInOrderIfItsWriteBackFails(t *testing.T) {
 }
 
 // The checkpoint of the tentative steps' start is never stored, and a machine that has joined meanwhile is the only one left.
+// A shared cluster would give that machine to the neighbour.
 func TestNoJoinerGetsATentativeStep(t *testing.T) {
-	scenario(t, usual, func(w *world) {
+	runUndisturbed(t)
+	simulate(t, usual, func(w *world) {
 		machines := slowStore(w, 2, sharded)
 		joiner := w.addMachine()
 		sleep(w.ctx, 15*time.Second)
