@@ -2,6 +2,7 @@ package model
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"carillon/backend/backendtest"
@@ -20,6 +21,13 @@ func TestPackedLlamasEqualUnpacked(t *testing.T) {
 			s := startTask(t, openModel(t, be, name), methods.Full{}, packedTask)
 			checkGradient(t, s, packRows(want.batch()), want)
 		})
+	}
+}
+
+func TestAPrefixIsNotPackedWithASlidingWindow(t *testing.T) {
+	_, err := openModel(t, backendtest.Go(t), "mistral").sessionFor(methods.Prefix{N: 4, Init: "zero"}, packedTask, 42, nil)
+	if err == nil || !strings.Contains(err.Error(), "set padding_free and sample_packing to false") {
+		t.Errorf("got %v, want an error that names the keys", err)
 	}
 }
 

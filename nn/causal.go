@@ -1,6 +1,7 @@
 package nn
 
 import (
+	"errors"
 	"fmt"
 
 	. "github.com/gomlx/gomlx/core/graph"
@@ -40,6 +41,12 @@ func (p Params) FlashObstacle() string {
 func CausalAttention(p Params, s Sequence, q, k, v *Node, sc Scores) *Node {
 	k, v = SelfCache(p, k, v)
 	t := q.Shape().Dim(2)
+
+	// The window is measured within the row, so it would hide the prefix from the examples after the first.
+	if s.Packed && p.b.added != nil && sc.Window > 0 {
+		panic(errors.New("method prefix cannot pack the examples of a model with sliding-window attention; " +
+			"set padding_free and sample_packing to false"))
+	}
 
 	state := &p.b.flash
 	state.asked = true
