@@ -26,6 +26,7 @@ type Report struct {
 	Method, Balance string // values of the recipe keys method and balance
 	SequenceLen     int
 	Truncates       bool    // excess_length_strategy is truncate
+	PaddingFree     bool    // each lane packs its examples into one row
 	TrainsOnAll     bool    // the user has explicitly set val_set_size: 0
 	CanSetSide      bool    // the task supports truncation_side, but the recipe does not set it
 	MaxTargetLength int     // max_target_length

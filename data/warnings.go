@@ -135,6 +135,8 @@ func (r Report) whyNotTruncated() string {
 
 func (r Report) lessPadding() string {
 	switch {
+	case r.PaddingFree:
+		return "consider packed_lengths"
 	case r.Train != r.Examples:
 		return "sequence_len is longer than the data needs"
 	case 2*r.Longest < r.SequenceLen && r.SequenceLen > job.PaddedLength(r.Longest):

@@ -48,7 +48,7 @@ type Model struct {
 	// GradientCheckpointing saves memory by recomputing each layer's activations in the backward pass.
 	GradientCheckpointing *bool `json:"gradient_checkpointing,omitempty"`
 	// OffloadOptimizer keeps the optimizer state in host memory, where the failure of a GPU cannot harm it. With false, it is sharded
-	// over each machine's GPUs if it fits. The result is the same either way.
+	// over each machine's GPUs if it fits, and if more than 33 million parameters are trained. The result is the same either way.
 	OffloadOptimizer *bool `json:"offload_optimizer,omitempty"`
 }
 

@@ -72,7 +72,7 @@ func PlaceState(j Job, m Machines, lanes int, spread Spread) Placement {
 	onDevices := r.meanStep(j).Seconds()
 
 	if onDevices > worthSharding*onHost {
-		return Placement{Why: fmt.Sprintf("a step on the devices would take an estimated %.0f %% of the time", 100*onDevices/onHost)}
+		return Placement{Why: fmt.Sprintf("the devices would not make a step at least %.0f %% faster", 100*(1-worthSharding))}
 	}
 
 	why := fmt.Sprintf("it fits, and a step takes an estimated %.0f %% of the time that it would on the host", 100*onDevices/onHost)

@@ -200,8 +200,15 @@ func (j setup) idleWarning() string {
 	lanes := j.memoryPlan.Lanes
 	devices := j.Count * j.Devices
 	remedy := cmp.Or(betterMachines[step.Limit()], j.fewerDevices())
+	if step.Limit() == steptime.PeerCopies && j.Device.NVLink {
+		remedy = "put more tokens into a step"
+	}
 
 	var remedies []string
+	if gain := j.gainWithoutOffloadOptimizer(); gain != "" {
+		remedies = append(remedies, "remove offload_optimizer, after which a step "+gain)
+	}
+
 	switch busyLanes, _ := j.busyLanes(); {
 	case busyLanes > 0:
 		remedies = append(remedies, fmt.Sprintf("set lanes: %d and micro_batch_size: %d, if the job can learn from so large a batch",
@@ -216,6 +223,17 @@ func (j setup) idleWarning() string {
 
 	advice := cmp.Or(strings.Join(remedies, ", or "), "they wait for "+step.Limit())
 	return fmt.Sprintf("the devices would be idle for %.0f %% of the time; %s", 100*(1-step.Busy), advice)
+}
+
+// gainWithoutOffloadOptimizer is gainOf for a recipe that keeps the optimizer state on the host, and otherwise "".
+func (j setup) gainWithoutOffloadOptimizer() string {
+	if offloads := j.memoryPlan.OffloadOptimizer; offloads == nil || !*offloads {
+		return ""
+	}
+
+	changed := j
+	changed.memoryPlan.OffloadOptimizer = nil
+	return j.gainOf(changed)
 }
 
 // fewerDevices says what half of each machine's devices would cost, or returns "" if that would save no money.

@@ -216,6 +216,13 @@ func TestALargeFullJobFitsEightH100s(t *testing.T) {
 	}
 }
 
+func TestIdleDevicesAreBlamedOnOffloadOptimizer(t *testing.T) {
+	testtool.Long(t)
+
+	e := estimate(t, llama8B.plan(t, "method=full", "offload_optimizer=true"), machinesOf(t, 1, "8xH100", 128))
+	checkWarns(t, e.Warnings, "remove offload_optimizer, after which a step would take")
+}
+
 func checkWarns(t *testing.T, warnings []string, want string) {
 	t.Helper()
 	if !strings.Contains(strings.Join(warnings, "\n"), want) {
