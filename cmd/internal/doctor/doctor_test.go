@@ -39,8 +39,10 @@ func TestTheFakeGPUPasses_XLA(t *testing.T) {
 	want := strings.Join([]string{
 		`device test +2 x fake GPU: the same bits.*`, `flash attention +the same.*`, `job .*bf16: true`,
 		`first run +digest .*`, `second run +digest .*`, `same bits +yes`, `one device +digest .*`, `offloading +digest .*`,
-		`timeline +open .*trace.json at .*`, `XLA_FLAGS +--xla.*`, `copies .*B/s to the device.*`, `one wait .*s for a program.*`,
-		`LoRA lane .* waits: \d+ programs, 1 downloads; activations .*`, `with flash .*`,
+		`timeline +open .*trace.json at .*`, `XLA_FLAGS +--xla.*`, `copies .*B/s to the device.*`,
+		`between devices .*B/s from the first to the second.*`, `one wait .*s for a program.*`,
+		`update +AdamW on 2 devices gives the bits of the host`,
+		`LoRA lane .* waits: \d+ programs, 1 downloads; activations .*`, `with flash .*`, `spread weights +the same gradient.*`,
 		`cached programs +[1-9]\d* loaded.*`, `out of memory +recognized.*`,
 	}, `\n`)
 	if err != nil || !regexp.MustCompile(want+`\n$`).MatchString(got) {
