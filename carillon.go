@@ -90,7 +90,8 @@ func Resume(ctx context.Context, env Env, recipe Recipe, runner Runner) (*Plan, 
 }
 
 // CheckResume returns an error if a plan from [Resume] with the runner [Local] has other settings, or another base model,
-// than its checkpoint, or ends before it. [Train] checks this too, so only a dry run needs it.
+// than its checkpoint, or ends before it. For a new fork, it checks that the parent has kept the checkpoint. [Train] checks this
+// too, so only a dry run needs it.
 func CheckResume(ctx context.Context, env Env, p *Plan) error {
 	return launch.CheckResume(ctx, env, p)
 }

@@ -115,8 +115,8 @@ type (
 	PromptError = infer.PromptError
 	// TooLargeError says that a job needs more memory than a machine has.
 	TooLargeError = memory.TooLargeError
-	// LongerError says that a job cannot be resumed with more steps, and how to train its result further instead.
-	LongerError = launch.LongerError
+	// ForkableError says why a job cannot go on as it is, and with which changes a fork of it can.
+	ForkableError = launch.ForkableError
 )
 
 // Check for these errors with [errors.Is]. That also works if they occurred on another machine.

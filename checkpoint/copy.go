@@ -11,7 +11,8 @@ import (
 // job must not be training. The two stores may be the same.
 //
 // Copy verifies every chunk, and does not modify the original. The copy has no fingerprint, so any backend may
-// continue from it.
+// continue from it. The caller may have changed what m says about the job, such as its identity. If m names a best
+// checkpoint, the copy names that of the same step in the job.
 func Copy(ctx context.Context, src objstore.Store, m Manifest, dst objstore.Store, id job.ID) error {
 	head, err := Claim(ctx, dst, id, Head{Ledger: "copy", Term: 1})
 	if err != nil {
@@ -23,14 +24,21 @@ func Copy(ctx context.Context, src objstore.Store, m Manifest, dst objstore.Stor
 		if err := readChunk(ctx, src, m, i, chunk); err != nil {
 			return err
 		}
-		_, err := PutChunk(ctx, dst, id, m.Generation, m.Step, chunk)
+		_, err := PutChunk(ctx, dst, id, head.Generation, m.Step, chunk)
 		return err
 	})
 	if err != nil {
 		return err
 	}
 
+	if m.BestSoFar != nil {
+		best := *m.BestSoFar
+		best.Name = Name(head.Generation, best.Best.Step)
+		m.BestSoFar = &best
+	}
+
 	m.Job = id
+	m.Generation = head.Generation
 	m.Incarnation = head.Incarnation
 	m.Fingerprint = ""
 	_, err = Commit(ctx, dst, head, m)

@@ -19,6 +19,8 @@ import (
 type Hashes struct {
 	// Examples is the SHA-256 in hex of all examples in their order, including the validation split.
 	Examples string
+	// Train and Validation are such hashes of each side of the split.
+	Train, Validation string
 
 	// Files maps the path of each file to the SHA-256 in hex of its examples. These hashes do not depend on which examples
 	// are marked for validation.
@@ -30,12 +32,14 @@ func (c *Corpus) Hashes(ctx context.Context) (Hashes, error) {
 	return scan(ctx, c.withReplayed(), "hashing the examples", c.Len(), func(examples iter.Seq[schema.Example]) Hashes {
 		all := sha256.New()
 		replayed := sha256.New()
+		sides := map[bool]hash.Hash{false: sha256.New(), true: sha256.New()}
 		files := map[string]hash.Hash{}
 
 		var b []byte
 		count := 0
 		for x := range examples {
 			b = appendExample(b[:0], &x)
+			sides[x.Validation].Write(b)
 			count++
 			if count <= c.Len() {
 				all.Write(b)
@@ -60,7 +64,12 @@ func (c *Corpus) Hashes(ctx context.Context) (Hashes, error) {
 			all.Write(replayed.Sum(nil))
 		}
 
-		hashes := Hashes{Examples: hex.EncodeToString(all.Sum(nil)), Files: map[string]string{}}
+		hashes := Hashes{
+			Examples:   hex.EncodeToString(all.Sum(nil)),
+			Train:      hex.EncodeToString(sides[false].Sum(nil)),
+			Validation: hex.EncodeToString(sides[true].Sum(nil)),
+			Files:      map[string]string{},
+		}
 		for file, h := range files {
 			hashes.Files[file] = hex.EncodeToString(h.Sum(nil))
 		}

@@ -51,6 +51,19 @@ func (t *Tokenized) Preview(ctx context.Context, n int) ([]PreviewRow, error) {
 		}
 	}
 
+	return t.previewRows(ctx, shown)
+}
+
+// PreviewExamples returns the rows with the given indices in the shard.
+func (t *Tokenized) PreviewExamples(ctx context.Context, examples []int) ([]PreviewRow, error) {
+	var shown []int
+	for _, example := range examples {
+		shown = append(shown, t.Index.Outline(example))
+	}
+	return t.previewRows(ctx, shown)
+}
+
+func (t *Tokenized) previewRows(ctx context.Context, shown []int) ([]PreviewRow, error) {
 	rows, err := cache.Value(t.cache(), t.key("preview", shown), func() ([]PreviewRow, error) { return t.findRows(ctx, shown) })
 	for k := range rows {
 		t.decode(shown[k], &rows[k])
@@ -65,9 +78,11 @@ func (t *Tokenized) findRows(ctx context.Context, indexes []int) ([]PreviewRow, 
 	errDone := errors.New("all rows are found")
 
 	err := t.EachRow(ctx, "looking for the rows to show", func(i int, row Row) error {
-		if k := slices.Index(indexes, i); k >= 0 {
-			rows[k] = PreviewRow{Example: row.Example, From: row.From()}
-			missing--
+		for k, wanted := range indexes { // A step may draw a row twice.
+			if wanted == i {
+				rows[k] = PreviewRow{Example: row.Example, From: row.From()}
+				missing--
+			}
 		}
 		if missing == 0 {
 			return errDone

@@ -71,7 +71,7 @@ func (ev Evaluation) validationLoss(ctx context.Context, d *device, task evaluat
 
 	for i := range batches {
 		e.cfg.Data.EvalBatch(&batches[i], e.cfg.Sampler, task.dataset, task.first+i)
-		result, err := ev.batch(ctx, d, &batches[i])
+		result, err := e.evaluate(ctx, d, &batches[i])
 		if err != nil {
 			return counters, fmt.Errorf("evaluation batch %d: %w", task.first+i, err)
 		}
@@ -86,9 +86,9 @@ func (ev Evaluation) validationLoss(ctx context.Context, d *device, task evaluat
 	return counters, nil
 }
 
-func (ev Evaluation) batch(ctx context.Context, d *device, b *shard.Batch) (Result, error) {
+func (e *Engine) evaluate(ctx context.Context, d *device, b *shard.Batch) (Result, error) {
 	var result Result
-	err := ev.engine.call(d, b, func(progress func()) (err error) {
+	err := e.call(d, b, func(progress func()) (err error) {
 		result, err = d.Evaluate(b, func() error {
 			progress()
 			return interruption(ctx)

@@ -17,7 +17,7 @@ const MaxLanes = 4096
 const MaxDenseAttention = 1024
 
 // TotalSteps returns max_steps if it is set, and otherwise ceil(examples * num_epochs / batch size). It rounds up
-// only once, because a batch may span two epochs.
+// only once, because a batch may span two epochs. The steps of a fork include its parent's.
 func (s Batching) TotalSteps(examples int) uint64 {
 	if s.MaxSteps > 0 {
 		return uint64(s.MaxSteps)
@@ -25,7 +25,8 @@ func (s Batching) TotalSteps(examples int) uint64 {
 
 	seen := uint64(math.Ceil(float64(examples) * s.NumEpochs))
 	perStep := uint64(s.Lanes) * uint64(s.MicroBatchSize)
-	return (seen + perStep - 1) / perStep
+	remaining := seen - min(seen, s.Fork.Position)
+	return s.Fork.Step + (remaining+perStep-1)/perStep
 }
 
 // LanesAdvice tells the user how to get the given number of lanes at about the same batch size, for example

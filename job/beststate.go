@@ -34,6 +34,10 @@ func (s Spec) IsJudgedByLoss() bool {
 // CountsForBest reports whether the state after a step is a candidate for the best checkpoint. The candidates
 // are the multiples of eval_steps, and the last step. steps is the job's total number of steps.
 func (s Spec) CountsForBest(step, steps uint64) bool {
+	isOfParent := s.IsFork() && step <= s.Fork.Step
+	if isOfParent && !s.Fork.InheritsBest {
+		return false
+	}
 	return s.TracksBest() && (step%uint64(s.EvalSteps) == 0 || step == steps)
 }
 
@@ -42,10 +46,12 @@ func (s Spec) CountsForBest(step, steps uint64) bool {
 func (s Spec) ChoosesByScore() bool { return s.LoadBestModelAtEnd && !s.IsJudgedByLoss() }
 
 // KeepsState reports whether the checkpoint of a step will be needed after training, to choose the best one or to
-// measure forgetting. Such a checkpoint is always saved, and save_total_limit does not remove it.
+// measure forgetting. Such a checkpoint is always saved, and save_total_limit does not remove it. Neither does it remove a fork's
+// first checkpoint, which is the earliest state that the fork can return to.
 func (s Spec) KeepsState(step, steps uint64) bool {
 	isScoredLater := step > 0 && s.ChoosesByScore() && s.CountsForBest(step, steps)
-	return isScoredLater || s.WatchesState(step, steps)
+	startsFork := s.IsFork() && step == s.Fork.Step
+	return isScoredLater || startsFork || s.WatchesState(step, steps)
 }
 
 // LastStep returns the step after which the job pauses or finishes, given its total number of steps.

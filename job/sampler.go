@@ -31,6 +31,10 @@ type SamplerConfig struct {
 	TargetLen int
 	// Generations is the number of answers that GRPO samples per prompt, or 0 for other tasks.
 	Generations int
+	// Fork says where in the data a fork begins.
+	Fork Fork
+	// SkipSteps are the steps without examples, counted from 1.
+	SkipSteps []uint64
 }
 
 // SamplerConfig returns the settings of the job's sampler. sequence_len is the default for length_buckets and
@@ -49,6 +53,8 @@ func (s Spec) SamplerConfig() SamplerConfig {
 		MLMProbability: s.MLMProbability,
 		TargetLen:      cmp.Or(s.MaxTargetLength, s.SequenceLen),
 		Generations:    s.NumGenerations,
+		Fork:           s.Fork,
+		SkipSteps:      s.SkipSteps,
 	}
 
 	if s.MaxSteps > 0 {

@@ -301,6 +301,16 @@ type Batching struct {
 	NumEpochs float64 `json:"num_epochs"`
 	// Seed is the random seed: for the order of the data, dropout, initial values and everything else that is random.
 	Seed uint64 `json:"seed"`
+
+	// ForkFrom is the checkpoint of another run that this job [continues with other settings](../guides/long-jobs.md#fork-a-run):
+	// RUN@STEP, or RUN for its newest. The job keeps the weights, the optimizer state and the step.
+	ForkFrom string `json:"fork_from,omitempty"`
+	// SkipSteps are steps that [change no weight](../guides/long-jobs.md#a-gradient-that-is-not-finite), counted from 1. Their
+	// examples are left out, and all other steps keep theirs, and their learning rates.
+	SkipSteps []uint64 `json:"skip_steps,omitempty"`
+
+	// Fork is not a recipe key: it is derived from the run in ForkFrom.
+	Fork Fork `json:"fork,omitzero"`
 }
 
 // Optimization configures AdamW and the schedule of its learning rate.
@@ -311,8 +321,15 @@ type Optimization struct {
 	// HeadLearningRate is the peak learning rate of the output layer of a classification or regression head; 0 uses
 	// LearningRate.
 	HeadLearningRate float64 `json:"head_learning_rate,omitempty"`
-	// LRScheduler is the learning rate schedule after the warmup: linear, cosine or constant, as in transformers.
+	// LRScheduler is the learning rate schedule after the warmup: linear, cosine, constant, cosine_with_min_lr or
+	// [warmup_stable_decay](../guides/long-jobs.md#schedules), as in transformers.
 	LRScheduler string `json:"lr_scheduler"`
+	// MinLRRatio is the fraction of LearningRate at which cosine_with_min_lr and warmup_stable_decay end, in [0, 1).
+	MinLRRatio float64 `json:"min_lr_ratio,omitempty"`
+	// NumDecaySteps is the number of steps at the end of warmup_stable_decay in which the learning rate falls.
+	NumDecaySteps int `json:"num_decay_steps,omitempty"`
+	// DecayType is the shape of that fall: cosine, linear or 1-sqrt.
+	DecayType string `json:"decay_type,omitempty"`
 	// WarmupRatio is the fraction of all steps used for a linear warmup from 0, in [0, 1). Set either this or WarmupSteps.
 	WarmupRatio float64 `json:"warmup_ratio"`
 	// WarmupSteps is the number of steps for the linear warmup from 0. Set either this or WarmupRatio.

@@ -74,6 +74,10 @@ func (c Cluster) train(ctx context.Context, t *training) error {
 	mon := &monitor{training: t, client: c.Client, interval: remoteInterval, keepRunning: c.KeepRunning}
 	collected, err := mon.followAndCollect(ctx)
 	t.inCluster = !mon.status.State.HasEnded()
+	if mon.status.State == job.Failed {
+		// The curve may explain the failure, and a fork continues it.
+		_ = mon.saveMetrics(context.WithoutCancel(ctx), collected)
+	}
 	if err != nil {
 		return err
 	}

@@ -230,6 +230,10 @@ func (h Hosts) run(ctx context.Context, mon *monitor, cluster *ssh.Cluster) erro
 	case errors.Is(err, ErrStillRunning):
 		cluster.AwaitReplacement()
 		return err
+	case mon.status.State == job.Failed:
+		// The curve may explain the failure, and a fork continues it.
+		_ = mon.saveMetricsWithHistory(context.WithoutCancel(ctx), collected)
+		return err
 	case err != nil:
 		return err
 	}

@@ -59,7 +59,16 @@ func (t *training) describeData(ctx context.Context) error {
 		return err
 	}
 
+	lineage, err := t.plan.Lineage(ctx, t.env)
+	if err != nil {
+		return err
+	}
+	if lineage.Forks == nil {
+		lineage.Forks = t.run.Lineage.Forks // A resumed fork does not open its parent again.
+	}
+
 	d := t.plan.Report()
+	t.run.Lineage = lineage
 	t.run.Origin.DataFiles = hashes.Files
 	t.run.ExamplesSHA256 = hashes.Examples
 	t.run.Warnings = append(d.Warnings(), t.run.Warnings...)

@@ -118,7 +118,7 @@ func Train(ctx context.Context, env run.Env, p *plan.Plan, o Options) (*run.Run,
 		err = t.evaluate(ctx)
 	}
 
-	err = t.recordOutcome(ctx, err)
+	err = t.recordOutcome(ctx, t.withSkipAdvice(ctx, err))
 	return t.run, err
 }
 
@@ -289,6 +289,8 @@ func (t *training) claimDir(mayReplace func(earlier *run.Run) bool) error {
 	// the user originally wrote.
 	if t.plan.Resume {
 		t.run.Recipe = earlier.Recipe
+		t.run.Lineage = earlier.Lineage
+		t.run.ExamplesSHA256 = earlier.ExamplesSHA256
 		t.run.Sources = withEarlierSources(t.run.Sources, earlier.Sources)
 	}
 	return nil

@@ -7,7 +7,6 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/job/recipe"
-	"carillon/run"
 )
 
 // ErrNameInUse is in the chain of the error if the store has a checkpoint with a new job's name, but other settings
@@ -46,9 +45,7 @@ func (t *training) checkSameJob(m checkpoint.Manifest) error {
 	}
 
 	if diff := recipe.Differences(t.spec, saved); len(diff) > 0 {
-		return t.withLongerAdvice(diff,
-			fmt.Errorf("%s holds another job: %s; change the recipe back, or choose another %s",
-				t.location(), summarize(diff), t.locationKey()))
+		return t.withForkAdvice(fmt.Errorf("%s holds another job: %s", t.location(), summarize(diff)), m, saved)
 	}
 
 	if want := t.run.BaseSHA256; m.BaseHash != want {
@@ -72,58 +69,4 @@ func summarize(differences []string) string {
 		text += fmt.Sprintf(", and %d more", more)
 	}
 	return text
-}
-
-// LongerError is returned for an attempt to resume a job with a different number of steps. The learning rate
-// schedule depends on that number, so the same run cannot simply continue.
-type LongerError struct {
-	Err error
-	Run *run.Run // the existing run, with its directory, job and recipe
-	Set []string // the recipe changes for a new run that starts from Run's result
-}
-
-func (e *LongerError) Error() string {
-	return e.Err.Error() +
-		". A run can be extended only with max_steps and lr_scheduler constant, " +
-		"without warmup_ratio, load_best_model_at_end and max_loss_increase. To train longer, start another run from its result"
-}
-
-// withLongerAdvice wraps err in a *LongerError if the recipe differs from the checkpoint's only in max_steps or
-// num_epochs. Otherwise it returns err unchanged. diff holds a sentence per differing key, which starts with its name.
-func (t *training) withLongerAdvice(diff []string, err error) error {
-	for _, d := range diff {
-		if !strings.HasPrefix(d, "max_steps ") && !strings.HasPrefix(d, "num_epochs ") {
-			return err
-		}
-	}
-
-	e := &LongerError{Err: err, Run: t.run}
-	e.Run.Files.Recipe = run.RecipeFile(t.run.Job)
-	set := func(key string, value any) {
-		e.Set = append(e.Set, fmt.Sprintf("%s=%v", key, value))
-	}
-
-	s := t.spec
-	result := t.run.Path(run.ExportDir(s))
-	if s.ExportsFullModel() {
-		set("base_model", result)
-	} else {
-		set("init_from", result)
-	}
-
-	switch {
-	case s.MaxSteps > 0:
-		set("max_steps", s.MaxSteps)
-	case s.MaxSteps == 0:
-		set("num_epochs", s.NumEpochs)
-	}
-
-	// The new run starts from different weights, so reset the recipe keys that describe the initial weights.
-	if s.InitSHA256 != "" {
-		set("init_sha256", "")
-	}
-	if s.ReinitWeights {
-		set("reinit_weights", false)
-	}
-	return e
 }

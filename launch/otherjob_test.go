@@ -10,7 +10,7 @@ import (
 )
 
 // Raising max_steps must not change the automatic settings. Otherwise the user would be told to change lanes back, and
-// not how to train longer.
+// not how to fork the run.
 func TestMaxStepsIsTheOnlyDifferenceFromAJobWithAutomaticSettings(t *testing.T) {
 	r := recipe.New("base", job.Dataset{Path: "d.csv"})
 	saved, _, _ := recipe.Resolve(r, recipe.Facts{

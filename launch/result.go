@@ -121,8 +121,10 @@ func (mon *monitor) addMetrics() error {
 		seconds += m.Seconds
 		tokens += float64(m.Tokens)
 		bytes += float64(m.BytesSent)
-		r.Loss = &m.Loss
 		r.Files.Metrics = run.MetricsFile
+		if !m.Skipped {
+			r.Loss = &m.Loss
+		}
 	}
 
 	if seconds > 0 {

@@ -51,10 +51,10 @@ func Resume(ctx context.Context, env run.Env, r recipe.Recipe, runner Runner) (*
 }
 
 // CheckResume returns the error that Train would return on this machine if the plan resumes the checkpoint of a
-// different job, or one beyond max_steps. It changes nothing.
+// different job, or one beyond max_steps, or if it forks a checkpoint that is gone. It changes nothing.
 func CheckResume(ctx context.Context, env run.Env, p *plan.Plan) error {
 	if !p.Resume {
-		return nil
+		return checkFork(ctx, env, p)
 	}
 
 	m, err := savedManifest(ctx, p.Recipe, Local{})
@@ -73,6 +73,22 @@ func CheckResume(ctx context.Context, env run.Env, p *plan.Plan) error {
 		return job.BadInput(err)
 	}
 	return t.checkMaxSteps(m)
+}
+
+// checkFork returns an error if the plan is that of a fork, and its parent lacks a checkpoint that it needs.
+func checkFork(ctx context.Context, env run.Env, p *plan.Plan) error {
+	if !p.Spec.IsFork() {
+		return nil
+	}
+
+	t, err := newTraining(ctx, env, p, Options{})
+	if err != nil {
+		return err
+	}
+
+	t.storeAddr = t.spec.Store
+	_, err = t.findInheritance(ctx)
+	return err
 }
 
 // checkMaxSteps returns an error if the checkpoint is beyond max_steps, which a job with a constant learning rate may change.
@@ -149,13 +165,26 @@ func (t *training) beginWithStore(ctx context.Context) (err error) {
 	if err := t.findStartingPoint(ctx); err != nil {
 		return err
 	}
+
+	var fromParent inheritance
+	if t.needsParent() {
+		if fromParent, err = t.findInheritance(ctx); err != nil {
+			return err
+		}
+	}
 	if err := t.begin(ctx); err != nil {
 		return err
 	}
 
 	// A job that starts from step 0 discards the timeline of an earlier attempt.
 	if t.resumedStep == 0 {
-		return os.RemoveAll(t.run.Path(run.TimelineFile))
+		if err := os.RemoveAll(t.run.Path(run.TimelineFile)); err != nil {
+			return err
+		}
+	}
+
+	if t.needsParent() {
+		return t.inherit(ctx, fromParent)
 	}
 	return nil
 }
@@ -217,7 +246,7 @@ func (t *training) startFresh() error {
 		return err
 	}
 
-	if t.plan.Resume {
+	if t.plan.Resume && !t.spec.IsFork() {
 		t.env.Note("no checkpoint yet: starting from step 0")
 	}
 	return os.RemoveAll(t.run.Path(run.MetricsFile)) // An earlier attempt may have left metrics.

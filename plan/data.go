@@ -295,7 +295,7 @@ func (p *Plan) checkDropped(context.Context, run.Env) error {
 }
 
 // HasData reports whether the plan holds the tokenized data. That is true after Make. After Continue or FreeData, it
-// is false until WriteShard is called.
+// is false until LoadData or WriteShard is called.
 func (p *Plan) HasData() bool { return p.tokenized != nil }
 
 // FreeData releases the records and their tokens. Corpus and WriteShard read them again if necessary. Copies of the
@@ -356,16 +356,18 @@ func (p *Plan) DataHashes(ctx context.Context, env run.Env) (data.Hashes, error)
 	return corpus.Hashes(ctx)
 }
 
+// LoadData reads and tokenizes the data, unless the plan holds it.
+func (p *Plan) LoadData(ctx context.Context, env run.Env) error {
+	if _, err := p.Corpus(ctx, env); err != nil || p.HasData() {
+		return err
+	}
+	return job.BadInput(p.tokenize(ctx, env))
+}
+
 // WriteShard writes the tokenized data to path, and returns its hash.
 func (p *Plan) WriteShard(ctx context.Context, env run.Env, path string) (shard.Hash, error) {
-	if _, err := p.Corpus(ctx, env); err != nil {
+	if err := p.LoadData(ctx, env); err != nil {
 		return shard.Hash{}, err
-	}
-
-	if !p.HasData() {
-		if err := p.tokenize(ctx, env); err != nil {
-			return shard.Hash{}, job.BadInput(err)
-		}
 	}
 	return p.tokenized.Write(ctx, path)
 }

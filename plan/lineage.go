@@ -28,7 +28,7 @@ func (p *Plan) noteLeaks(ctx context.Context, env run.Env) error {
 	if err != nil {
 		return err
 	}
-	if validation == nil || p.Spec.ReinitWeights {
+	if validation == nil || (p.Spec.ReinitWeights && !p.Spec.IsFork()) {
 		return nil
 	}
 

@@ -29,6 +29,7 @@ import (
 	"carillon/model"
 	"carillon/objectives/grader"
 	"carillon/run"
+	"carillon/run/lineage"
 )
 
 // Plan is a job that is ready to train.
@@ -46,11 +47,13 @@ type Plan struct {
 	// ReadingBytes is the memory that this process allocated to read and tokenize the data. It affects no setting.
 	ReadingBytes int64
 
-	facts           recipe.Facts // the facts about data and model from which Spec's defaults are derived
-	baseTemplate    string       // the base model's own chat template
-	weightsOptional bool         // whether missing base weights are only a warning, as in MakePreview
-	noWeights       error        // the error for missing base weights, or nil if they exist
-	corpus          *data.Corpus // nil until the data is read
+	facts           recipe.Facts    // the facts about data and model from which Spec's defaults are derived
+	baseTemplate    string          // the base model's own chat template
+	weightsOptional bool            // whether missing base weights are only a warning, as in MakePreview
+	parent          *lineage.Parent // nil unless the plan is that of a new fork
+	forks           []run.Fork      // the forks that lead to it
+	noWeights       error           // the error for missing base weights, or nil if they exist
+	corpus          *data.Corpus    // nil until the data is read
 	tokenized       *data.Tokenized
 	notes           []string // notes for the user about the recipe and the models
 }
@@ -77,6 +80,7 @@ func (p *Plan) build(ctx context.Context, env run.Env) (*Plan, error) {
 	// Each stage adds to p.facts. Spec is recomputed after each stage, so that the next stage sees the new defaults.
 	stages := []func(context.Context, run.Env) error{
 		p.inheritSplit,
+		p.openParent,
 		p.locate,
 		p.readAdapter,
 		p.readFormat,
@@ -87,6 +91,8 @@ func (p *Plan) build(ctx context.Context, env run.Env) (*Plan, error) {
 		p.tokenize,
 		p.checkDropped,
 		p.describeRows,
+		p.placeFork,
+		p.checkSkipSteps,
 		p.noteLeaks,
 	}
 

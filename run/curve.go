@@ -10,9 +10,18 @@ import (
 // Curve holds the metrics of a run's steps, in order.
 type Curve []train.Metrics
 
+// Trained returns the curve without its skipped steps, which have no loss.
+func (c Curve) Trained() Curve {
+	return slices.DeleteFunc(slices.Clone(c), func(m train.Metrics) bool { return m.Skipped })
+}
+
 // meanLoss returns the mean loss over a range of steps, whose ends are given as fractions of the curve's length.
 // The range includes at least one step.
 func (c Curve) meanLoss(from, to float64) float64 {
+	if c = c.Trained(); len(c) == 0 {
+		return 0
+	}
+
 	first := min(int(from*float64(len(c))), len(c)-1)
 	end := max(first+1, int(to*float64(len(c))))
 	part := c[first:end]

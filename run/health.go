@@ -78,7 +78,7 @@ func (h Health) Of(c Curve, steps uint64) (all []string) {
 
 // SeeStep takes the metrics of one of a job's steps, and returns a warning or "".
 func (h *Health) SeeStep(m train.Metrics, steps uint64) string {
-	if m.Step <= h.step {
+	if m.Step <= h.step || m.Skipped {
 		return ""
 	}
 

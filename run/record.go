@@ -1,8 +1,11 @@
 package run
 
 import (
+	"cmp"
 	"encoding/json"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"carillon/job"
@@ -73,8 +76,9 @@ type Record struct {
 	Rosters         []string  `json:"rosters,omitempty"`           // why each roster of nodes was formed
 	Placement       string    `json:"placement,omitempty"`         // where a node has kept the optimizer state, and why
 
-	Origin Origin `json:"origin,omitzero"`
-	Files  Files  `json:"files"`
+	Lineage Lineage `json:"lineage,omitzero"`
+	Origin  Origin  `json:"origin,omitzero"`
+	Files   Files   `json:"files"`
 }
 
 // Origin records the program, the backend and the inputs of a run. It helps to explain why two runs differ.
@@ -88,6 +92,49 @@ type Origin struct {
 
 	// DeviceSettings are the precision and the gradient checkpointing on a GPU or TPU, and nil on a CPU.
 	DeviceSettings *job.DeviceSettings `json:"device_settings,omitempty"`
+}
+
+// Lineage holds the forks that have led to a run, and what a further fork must know of its data.
+type Lineage struct {
+	Forks []Fork `json:"forks,omitempty"` // the earliest first; the last one has started this run
+
+	TrainSHA256      string `json:"train_sha256"`      // the training examples as text
+	ValidationSHA256 string `json:"validation_sha256"` // the validation examples as text
+	EpochRows        int    `json:"epoch_rows"`        // the rows that an epoch draws
+	ValidationTokens int    `json:"validation_tokens"`
+}
+
+// Fork says what has changed where a run was forked.
+type Fork struct {
+	Parent    string          `json:"parent"` // its directory
+	Step      uint64          `json:"step"`
+	Changes   []recipe.Change `json:"changes,omitempty"`
+	OtherData bool            `json:"other_data,omitempty"` // whether the training data has changed
+}
+
+// Describe lists what the fork has changed.
+func (f Fork) Describe() string {
+	var parts []string
+	if f.OtherData {
+		parts = append(parts, "other training data")
+	}
+
+	for _, c := range f.Changes {
+		switch {
+		case c.Key == "length_buckets" || c.Key == "packed_lengths": // They follow from the data and the batch.
+		case strings.HasSuffix(c.Key, "datasets"): // Their JSON is too long to read.
+			parts = append(parts, "other "+c.Key)
+		case c.From == "null":
+			parts = append(parts, c.Key+" "+c.To)
+		default:
+			parts = append(parts, fmt.Sprintf("%s from %s to %s", c.Key, c.From, c.To))
+		}
+	}
+
+	if parts == nil && f.Changes != nil {
+		return "other padding"
+	}
+	return cmp.Or(strings.Join(parts, ", "), "no change")
 }
 
 // Examples counts the data of a run.

@@ -59,7 +59,17 @@ func (s *Set) Batch(b *Batch, p Sampler, step uint64, lane int) {
 		s.packedRow(b, p)
 		return
 	}
+	s.paddedRows(b, p)
+}
 
+// BatchOf fills b with one example alone. The batch has the shape of a validation batch.
+func (s *Set) BatchOf(b *Batch, p Sampler, d Draw) {
+	b.picks = append(b.picks[:0], d.pick)
+	s.paddedRows(b, p)
+}
+
+// paddedRows fills b with a row for each of b.picks, and masks or drops tokens as in training.
+func (s *Set) paddedRows(b *Batch, p Sampler) {
 	s.rows(b, p)
 	for i, x := range b.picks {
 		switch {

@@ -16,7 +16,7 @@
 // A shard may divide its examples into subsets, called pools, and mix them in fixed proportions. The position then
 // selects a pool first, and each pool is shuffled separately (mix.go).
 //
-// A step takes the next positions, and sorts their examples by length, so that the rows of a lane need
+// A step takes the next positions (a fork begins at job.Fork.Position), and sorts their examples by length, so that the rows of a lane need
 // little padding (order.go). The length of a batch depends on the lane's examples and the job's length
 // buckets, never on the number of nodes or their memory.
 //

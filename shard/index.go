@@ -1,6 +1,8 @@
 package shard
 
 import (
+	"slices"
+
 	"carillon/job/tasks"
 )
 
@@ -29,6 +31,29 @@ func (x Index) LaneLengths(p Sampler, step uint64) []int {
 		}
 	}
 	return lengths
+}
+
+// Draws returns the examples of a step, as Set.Draws does.
+func (x Index) Draws(p Sampler, step uint64) []Draw { return x.set.Draws(p, step) }
+
+// Outline returns the index among the outlines of the example with the given index in the shard, or -1 if there is none.
+func (x Index) Outline(example int) int { return slices.Index(x.places, example) }
+
+// StepsWith returns the steps from first to last, counted from 1, that draw one of the examples.
+func (x Index) StepsWith(p Sampler, examples []int, first, last uint64) (steps []uint64) {
+	size := uint64(p.Lanes) * uint64(p.MicroBatch)
+	end := x.set.endPosition(p)
+
+	for step := first; step <= last; step++ {
+		from := p.Fork.PositionAfter(step-1, size)
+		for position := from; position < min(from+size, end); position++ {
+			if slices.Contains(examples, x.set.example(p, position)) {
+				steps = append(steps, step)
+				break
+			}
+		}
+	}
+	return steps
 }
 
 // CountPadding predicts how much of a job's batches will be padding. It simulates the given number of steps, but stops

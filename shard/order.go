@@ -82,9 +82,9 @@ func longestFirst(a, b pick) int {
 // lanePicks returns the examples of a lane at a step. It uses dst's memory.
 func (s *Set) lanePicks(dst []pick, p Sampler, step uint64, lane int) []pick {
 	size := uint64(p.Lanes) * uint64(p.MicroBatch)
-	first := step * size
+	first := p.Fork.PositionAfter(step, size)
 	remaining := uint64(0)
-	if end := s.endPosition(p); first < end {
+	if end := s.endPosition(p); first < end && !slices.Contains(p.SkipSteps, step+1) {
 		remaining = end - first
 	}
 
@@ -101,6 +101,26 @@ func (s *Set) lanePicks(dst []pick, p Sampler, step uint64, lane int) []pick {
 	return s.steps.batch(dst, sp, lane, p.MicroBatch, func(position uint64) pick {
 		return s.pick(position, s.example(p, position))
 	})
+}
+
+// Draw is an example that a step trains on.
+type Draw struct {
+	Lane    int
+	Example int // its index in the shard
+
+	pick pick
+}
+
+// Draws returns the examples of a step, which is counted from 0, in the order of the lanes.
+func (s *Set) Draws(p Sampler, step uint64) (draws []Draw) {
+	var picks []pick
+	for lane := range p.Lanes {
+		picks = s.lanePicks(picks, p, step, lane)
+		for _, x := range picks {
+			draws = append(draws, Draw{Lane: lane, Example: x.example, pick: x})
+		}
+	}
+	return draws
 }
 
 func (s *Set) pick(position uint64, example int) pick {

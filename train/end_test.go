@@ -1,15 +1,17 @@
 package train
 
 import (
-	"errors"
 	"math"
+	"reflect"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"carillon/allreduce"
+	"carillon/internal/errcode"
 	"carillon/internal/testtool"
+	"carillon/job/rng"
 	"carillon/train/roster"
 )
 
@@ -114,23 +116,34 @@ func TestEveryStepIsReportedOnce(t *testing.T) {
 	})
 }
 
-// All nodes end with the same error if one gradient is not a number.
+// All nodes end with the same error if one lane's gradient is not a number twice, and the last good state is saved.
 func TestGradientThatIsNotFiniteEndsTheJobOnAllNodes(t *testing.T) {
 	testtool.Bubble(t, func(t *testing.T) {
-		s := newSystem(t)
-		m := s.startAll(3)
-		m[1].nan = 5 // n2 has two lanes, so this is in step 3
-		s.offer(s.roster(roster.Forced, m...))
-		s.join()
+		const step, lane = 3, 1
 
-		for _, m := range m {
-			if m.err == nil || !errors.Is(m.err, allreduce.ErrNotFinite) || !strings.Contains(m.err.Error(), "step 3") ||
-				!strings.Contains(m.err.Error(), "learning_rate") {
-				t.Errorf("%s ended with %v, want ErrNotFinite of step 3, and what to do", m.name, m.err)
+		s := newSystem(t)
+		members := s.startAll(3)
+		cfg := members[0].trainer.cfg
+		for _, m := range members {
+			m.poisoned = new(rng.NewKey(cfg.Sampler.Seed, rng.ForDropout, step-1, lane))
+		}
+		s.repair()
+
+		want := &NotFiniteError{Step: step}
+		for _, d := range cfg.Data.Draws(cfg.Sampler, step-1) {
+			if d.Lane == lane {
+				want.Examples = append(want.Examples, d.Example)
 			}
-			if got := m.trainer.Status().Step; got != 2 {
-				t.Errorf("%s is at step %d, want 2", m.name, got)
+		}
+
+		for _, m := range members {
+			// Only the text and the code reach the user's machine.
+			if got, _ := ParseNotFinite(errcode.New(errcode.Split(m.err))); !reflect.DeepEqual(got, want) {
+				t.Errorf("%s ended with %v, want %v", m.name, m.err, want)
 			}
+		}
+		if saved := s.newest().Step; saved != step-1 || s.current.Number.Count != 2 {
+			t.Errorf("step %d is saved on roster %v, want step %d on the second", saved, s.current.Number, step-1)
 		}
 	})
 }

@@ -54,14 +54,20 @@ func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) (checkpo
 		return checkpoint.Eval{}, engineError(err)
 	}
 
-	mesh.Begin(step, evaluationRound)
-	sumCtx, cancel := t.liveness.untilStalled(ctx, memberTimeout)
-	defer cancel()
-	totals, err := allreduce.SumCounters(sumCtx, mesh, local...)
+	totals, err := t.sumCounters(ctx, mesh, step, local)
 	if err != nil {
 		return checkpoint.Eval{}, err
 	}
 
 	firstWatched := len(totals) - t.cfg.Data.WatchedFiles()
 	return checkpoint.NewEval(step, totals[:firstWatched], totals[firstWatched:]), nil
+}
+
+// sumCounters adds up the members' counters, in the last round of a step.
+func (t *Trainer) sumCounters(ctx context.Context, mesh Mesh, step uint64, local []allreduce.Counters) ([]allreduce.Counters, error) {
+	mesh.Begin(step, evaluationRound)
+
+	ctx, cancel := t.liveness.untilStalled(ctx, memberTimeout)
+	defer cancel()
+	return allreduce.SumCounters(ctx, mesh, local...)
 }

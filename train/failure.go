@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"carillon/allreduce"
 	"carillon/engine"
 	"carillon/internal/errcode"
 )
@@ -59,23 +58,19 @@ func (t *Trainer) reportFailure(ctx context.Context, err error) error {
 // afterFailure handles the error that ended training, and returns the error for Run.
 //
 // If a device has failed or hangs, the state in host memory is still intact, so it is made available for an
-// emergency checkpoint. That is an earlier state if the devices had the current one. If the gradient is not finite, the devices are
-// tested, because a faulty one may be the cause.
+// emergency checkpoint. That is an earlier state if the devices had the current one.
 func (t *Trainer) afterFailure(err error) error {
-	var followUpErr error
-	switch code := errcode.Of(err); {
-	case code == errcode.DeviceFailed || code == errcode.DeviceHung:
-		if t.membership.isMember() {
-			t.replica.report()
-		}
-		t.placement.abandon()
-		followUpErr = t.saving.saveAnyway(noRank, 0)
-	case errors.Is(err, allreduce.ErrNotFinite):
-		followUpErr = t.health.test()
+	if code := errcode.Of(err); code != errcode.DeviceFailed && code != errcode.DeviceHung {
+		return err
 	}
 
-	if errors.Is(followUpErr, engine.ErrWrongResults) {
-		return followUpErr
+	if t.membership.isMember() {
+		t.replica.report()
+	}
+	t.placement.abandon()
+
+	if saveErr := t.saving.saveAnyway(noRank, 0); errors.Is(saveErr, engine.ErrWrongResults) {
+		return saveErr
 	}
 	return err
 }

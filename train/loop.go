@@ -162,6 +162,9 @@ func (t *Trainer) runRoster(ctx context.Context, r roster.Roster) error {
 	}
 
 	stepsErr := t.runSteps(ctx, mesh, r)
+	if notFinite, ok := errors.AsType[*NotFiniteError](stepsErr); ok {
+		stepsErr = t.afterNotFinite(ctx, mesh, notFinite)
+	}
 	if stepsErr != nil {
 		if err := t.reportFailure(ctx, stepsErr); err != nil {
 			return err

@@ -21,7 +21,7 @@ type replica struct {
 	reporter  Reporter
 	changes   *signal
 	objective job.Objective
-	batchSize int // examples in a step
+	batching  job.Batching
 	data      *shard.Set
 
 	onDevice [32]byte // digest of the state whose weights were last uploaded to the devices
@@ -54,7 +54,7 @@ func newReplica(cfg Config, u *updater, server *stateServer, changes *signal) *r
 		reporter:  cfg.Reporter,
 		changes:   changes,
 		objective: cfg.Spec.Objective,
-		batchSize: cfg.Spec.Lanes * cfg.Spec.MicroBatchSize,
+		batching:  cfg.Spec.Batching,
 		data:      cfg.Data,
 	}
 
@@ -245,6 +245,7 @@ func (r *replica) advance(g *gradientSum, checksums checkpoint.Checksums) Record
 			Step:         s.Step,
 			Epoch:        r.epoch(s.Step),
 			LearningRate: learningRate,
+			Skipped:      r.batching.Skips(s.Step),
 			Digest:       s.hexDigest(),
 			Objective:    objectiveMetrics(r.objective, g.counters),
 		},
@@ -346,5 +347,5 @@ func (r *replica) leaveDevices() {
 
 // epoch is the number of passes over the data after a number of steps.
 func (r *replica) epoch(steps uint64) float64 {
-	return float64(steps) * float64(r.batchSize) / float64(max(1, r.data.EpochLen()))
+	return float64(r.batching.PositionAfter(steps)) / float64(max(1, r.data.EpochLen()))
 }

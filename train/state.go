@@ -60,7 +60,8 @@ type StepInfo struct {
 	Step         uint64           `json:"step"`
 	Epoch        float64          `json:"epoch"`
 	LearningRate float64          `json:"learning_rate"`
-	Digest       string           `json:"digest"` // digest of the state after the step, in hex
+	Skipped      bool             `json:"skipped,omitempty"` // the step is in skip_steps, so it has no loss
+	Digest       string           `json:"digest"`            // digest of the state after the step, in hex
 	Seconds      float64          `json:"seconds"`
 	SumSeconds   float64          `json:"sum_seconds"` // part of Seconds: waiting for other nodes, and all-reduce
 	BytesSent    uint64           `json:"bytes_sent"`  // bytes that this node sent in this step

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"carillon/allreduce"
 	"carillon/engine"
 	"carillon/train/roster"
 )
@@ -80,6 +81,9 @@ func (t *Trainer) gradient(ctx context.Context, lanes *engine.Step, nodes *colle
 		lanes.MaxExponents(exps)
 		if err := nodes.agree(ctx, bucket, exps, counters, t.proposeDirective()); err != nil {
 			return err
+		}
+		if allreduce.IsNotFinite(exps) {
+			return t.blameExamples(ctx, lanes, nodes)
 		}
 
 		// 4, for the previous bucket: all-reduce its integers in the background. They have been added up by now,

@@ -33,8 +33,7 @@ const lengthSize = 8
 type updater struct {
 	quantizer   allreduce.Quantizer
 	adam        optim.AdamW
-	schedule    optim.Schedule
-	steps       uint64 // length of the schedule
+	rateAt      func(step uint64) float64 // the learning rate of a step, counted from 0
 	maxGradNorm float64
 	buckets     engine.Buckets
 
@@ -54,7 +53,9 @@ func BufferSizes(buckets engine.Buckets) (sizes [2]int) {
 
 func newUpdater(cfg Config) (_ *updater, err error) {
 	s := cfg.Spec
-	u := &updater{steps: cfg.Steps, maxGradNorm: s.MaxGradNorm, buckets: cfg.Model.Buckets}
+	rateAt := func(step uint64) float64 { return s.LearningRateAt(step, cfg.Steps) }
+
+	u := &updater{rateAt: rateAt, maxGradNorm: s.MaxGradNorm, buckets: cfg.Model.Buckets}
 	for i, size := range BufferSizes(u.buckets) {
 		u.sums[i] = make([]int32, size)
 		u.exps[i] = make([]byte, allreduce.Blocks(size))
@@ -65,10 +66,7 @@ func newUpdater(cfg Config) (_ *updater, err error) {
 		u.adam.Groups = append(u.adam.Groups, optim.ParamGroup{From: p.Offset, To: p.Offset + p.Size, Decay: p.Decay, Rate: p.Rate})
 	}
 
-	if u.quantizer, err = allreduce.NewQuantizer(allreduce.Codec(s.Compression), s.Lanes); err != nil {
-		return nil, err
-	}
-	u.schedule, err = optim.NewSchedule(s.Optimization)
+	u.quantizer, err = allreduce.NewQuantizer(allreduce.Codec(s.Compression), s.Lanes)
 	return u, err
 }
 
@@ -120,7 +118,7 @@ func (u *updater) addBucket(g *gradientSum, bucket int, sum []int32, exps []byte
 func (u *updater) addSquares(g *gradientSum, bucket int) error {
 	mean := optim.NewMean(u.buckets.Size(bucket), max(1, g.counters[allreduce.Tokens]))
 	if err := u.quantizer.Dequantize(g.buckets[bucket], mean.Divide); err != nil {
-		return g.notFinite(err)
+		return &NotFiniteError{Step: g.step}
 	}
 	return g.setSquares(bucket, mean.Squares())
 }
@@ -128,16 +126,11 @@ func (u *updater) addSquares(g *gradientSum, bucket int) error {
 // setSquares sets a bucket's share of the squared norm, which is infinite if the gradient is not finite.
 func (g *gradientSum) setSquares(bucket int, squares float64) error {
 	if math.IsInf(squares, 0) {
-		return g.notFinite(allreduce.ErrNotFinite)
+		return &NotFiniteError{Step: g.step}
 	}
 
 	g.squares[bucket] = squares
 	return nil
-}
-
-func (g *gradientSum) notFinite(err error) error {
-	return fatal(fmt.Errorf("step %d: %w; try a lower learning_rate (the loss of %d lanes is not finite)",
-		g.step, err, g.counters[allreduce.BadLoss]))
 }
 
 // parseSum validates and indexes an encoded gradient sum from another node. The result aliases canonical.
@@ -199,7 +192,7 @@ func (u *updater) stepOf(s *State, g *gradientSum) optim.Step {
 	return optim.Step{
 		AdamW:        &u.adam,
 		Updates:      s.Updates,
-		LearningRate: u.schedule.At(s.Step, u.steps),
+		LearningRate: u.rateAt(s.Step),
 		Clip:         optim.ClipFactor(g.norm(), u.maxGradNorm),
 		Tokens:       float64(g.counters[allreduce.Tokens]),
 	}

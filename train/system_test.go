@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"log/slog"
-	"math"
 	"path/filepath"
 	"runtime/debug"
 	"slices"
@@ -323,12 +322,13 @@ func (m *member) Save(st *State, rank, size int, _ bool) error {
 // fakeModel is a device that takes some time for each gradient.
 type fakeModel struct {
 	enginetest.Device
-	pace   time.Duration // time per gradient
-	nan    uint64        // the gradient of this call (counted from 1) is not a number
-	calls  uint64
-	mu     sync.Mutex // guards calls while lanes run
-	broken bool       // the device has bad memory
-	wrong  bool       // it fails its self-test
+	pace     time.Duration // time per gradient
+	nan      uint64        // the gradient of this call (counted from 1) is not a number
+	poisoned *rng.Key      // the dropout key of a lane whose gradient is never a number, or nil
+	calls    uint64
+	mu       sync.Mutex // guards calls while lanes run
+	broken   bool       // the device has bad memory
+	wrong    bool       // it fails its self-test
 }
 
 func (l *fakeModel) SelfTest() error {
@@ -346,17 +346,10 @@ func (l *fakeModel) Start(b *shard.Batch, dropout rng.Key, yield func() error) (
 	defer l.mu.Unlock()
 
 	l.calls++
-	if l.calls == l.nan {
-		return nanPass{pass}, err
+	if l.calls == l.nan || (l.poisoned != nil && dropout == *l.poisoned) {
+		return enginetest.NaNPass{Pass: pass}, err
 	}
 	return pass, err
-}
-
-type nanPass struct{ engine.Pass }
-
-func (p nanPass) Backward(g *allreduce.Gradient) error {
-	g.Add(7, []float32{float32(math.NaN())})
-	return p.Pass.Backward(g)
 }
 
 func (l *fakeModel) ReadBack(name string) ([]float32, error) {

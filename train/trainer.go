@@ -179,6 +179,8 @@ type Trainer struct {
 
 	meter paceMeter
 	pace  atomic.Pointer[roster.Pace] // the meter's last measurement
+
+	notFiniteAt uint64 // the last step whose gradient was not finite, or 0
 }
 
 // New returns a Trainer that starts from cfg.Start.

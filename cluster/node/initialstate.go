@@ -29,7 +29,12 @@ type stateLoader struct {
 	model    *Model
 	identity [32]byte
 	data     shard.Hash
+	forkStep uint64 // the step from which a fork continues, or 0
 }
+
+// errForkHasNoStart keeps a fork from training its parent's steps with its own settings
+// (cluster/PROTOCOL.md#a-fork-never-starts-earlier).
+var errForkHasNoStart = errors.New("the store has no intact checkpoint of this fork; resume it, which copies its parent's again")
 
 // first returns the state that a node starts with: the newest checkpoint, or else the state before the first step.
 // If other nodes are already training, it returns an empty state, because this node will fetch their newer one.
@@ -41,6 +46,9 @@ func (l stateLoader) first(ctx context.Context) (train.State, error) {
 	}
 
 	s, err := l.newest(ctx, empty, func() {})
+	if l.forkStep > 0 && errors.Is(err, checkpoint.ErrDamaged) {
+		return empty, nil // The leader will go back to an intact checkpoint.
+	}
 	if errors.Is(err, objstore.ErrNotExist) || errors.Is(err, checkpoint.ErrDamaged) {
 		return l.initial(ctx, empty)
 	}
@@ -75,11 +83,20 @@ func (l stateLoader) newest(ctx context.Context, into train.State, received func
 
 	s, err := loadCheckpoint(ctx, counted, l.info, into)
 	err = l.node.noteDamage(ctx, l.store, err)
+
+	// A fork may keep an earlier checkpoint of its parent as the best one, but cannot continue from it.
+	if err == nil && s.Step < l.forkStep {
+		return train.State{}, objstore.ErrNotExist
+	}
 	return s, err
 }
 
 // initial returns the state before the first step.
 func (l stateLoader) initial(ctx context.Context, s train.State) (_ train.State, err error) {
+	if l.forkStep > 0 {
+		return train.State{}, errForkHasNoStart
+	}
+
 	if s.W, err = l.model.Initial(ctx, l.store); err != nil {
 		return train.State{}, err
 	}

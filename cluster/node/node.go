@@ -230,6 +230,7 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 		model:    m,
 		identity: identity,
 		data:     data.Hash(),
+		forkStep: spec.Fork.Step,
 	}
 	start, err := states.first(ctx)
 	if err != nil {

@@ -257,3 +257,12 @@ func (p *pass) Close() error {
 	}
 	return nil
 }
+
+// NaNPass is a pass on the host whose gradient has a NaN.
+type NaNPass struct{ engine.Pass }
+
+// Backward implements engine.Pass.
+func (p NaNPass) Backward(g *allreduce.Gradient) error {
+	g.Add(7, []float32{float32(math.NaN())})
+	return p.Pass.Backward(g)
+}

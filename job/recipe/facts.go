@@ -17,6 +17,7 @@ type Facts struct {
 	Split   Split
 	Data    Data
 	Tokens  Tokens
+	Parent  Parent
 
 	// Learned is the input format that the starting model was trained with. That model is the init_from adapter if
 	// there is one, and otherwise the base model.
@@ -69,6 +70,13 @@ type Adapter struct {
 	Pooling string      // the pooling, if the adapter is for an embedding model
 	HasHead bool        // the adapter has a classification head
 	SHA256  string      // hash of the adapter's weights
+}
+
+// Parent describes the run that fork_from names.
+type Parent struct {
+	Spec  *job.Spec // nil if the job is no fork
+	Point string    // fork_from with an absolute path and a step
+	Fork  job.Fork
 }
 
 // Split describes the examples before the validation split.

@@ -127,8 +127,12 @@ var foreignKeys = []foreignKey{
 		"the optimizer is AdamW",
 	},
 	{
-		unsupported, "cosine_*_ratio lr_quadratic_warmup lr_scheduler_kwargs eta_min lr_groups embedding_lr*",
-		"the schedules have no options, and there is one learning rate",
+		different, "lr_scheduler_kwargs eta_min min_lr",
+		"write min_lr_ratio, num_decay_steps and decay_type at the top level",
+	},
+	{
+		unsupported, "cosine_constant_lr_ratio lr_quadratic_warmup lr_groups embedding_lr*",
+		"the schedules lack this option, and there is one learning rate",
 	},
 	{alwaysOn, "average_tokens_across_devices", "the loss is always averaged over all tokens of a step"},
 	{noEffect, "dataloader_drop_last", "batches continue into the next epoch, so none is dropped"},

@@ -71,6 +71,9 @@ func Differences(here, there job.Spec) []string {
 	return append(diff, watchDifferences(here, there)...)
 }
 
+// WatchesAlike reports whether the nodes of two jobs measure forgetting on the same examples.
+func WatchesAlike(a, b job.Spec) bool { return watchDifferences(a, b) == nil }
+
 // watchDifferences compares the keys that choose the watched examples, if these are part of the tokenized dataset.
 func watchDifferences(here, there job.Spec) (diff []string) {
 	if !here.NodesWatch() || !there.NodesWatch() {

@@ -89,6 +89,20 @@ func batchKeys() []key {
 			trainingOnly: true,
 		},
 		{name: "seed", value: 42, reason: "as in transformers", remote: anyValue},
+		{
+			name:            "fork_from",
+			complete:        func(r *resolver) any { return cmp.Or(r.facts.Parent.Point, r.spec.ForkFrom) },
+			outsideIdentity: true, // The identity has the parent's state instead of its path.
+			remote:          noValue,
+			trainingOnly:    true,
+		},
+		{
+			name:         "skip_steps",
+			complete:     func(r *resolver) any { return slices.Compact(slices.Sorted(slices.Values(r.spec.SkipSteps))) },
+			bounds:       between(1, unbounded),
+			remote:       anyValue,
+			trainingOnly: true,
+		},
 	}
 }
 

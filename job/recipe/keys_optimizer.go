@@ -1,9 +1,12 @@
 package recipe
 
 import (
+	"maps"
 	"math"
+	"slices"
 	"strconv"
 
+	"carillon/internal/wordlist"
 	"carillon/job"
 	"carillon/job/tasks"
 )
@@ -28,11 +31,39 @@ func optimizerKeys() []key {
 			value:  "cosine",
 			reason: "as in Axolotl",
 			choices: &choices{
-				supported: []string{"linear", "cosine", "constant"},
-				unsupported: []string{
-					"cosine_with_restarts", "cosine_with_min_lr", "polynomial", "inverse_sqrt", "warmup_stable_decay", "one_cycle", "rex",
-				},
-				spellings: map[string]string{"constant_with_warmup": "constant"},
+				supported:   scheduleNames(func(job.Schedule) bool { return true }),
+				unsupported: []string{"cosine_with_restarts", "polynomial", "inverse_sqrt", "one_cycle", "rex"},
+				spellings:   map[string]string{"constant_with_warmup": "constant"},
+			},
+			remote: anyValue,
+		},
+		{
+			name:     "min_lr_ratio",
+			doc:      "0; required with cosine_with_min_lr",
+			bounds:   belowOne,
+			optional: true,
+			check:    checkMinLRRatio,
+			remote:   anyValue,
+		},
+		{
+			name:     "num_decay_steps",
+			doc:      "required with warmup_stable_decay",
+			bounds:   nonNegative,
+			optional: true,
+			check:    checkDecaySteps,
+			remote:   anyValue,
+		},
+		{
+			name:   "decay_type",
+			doc:    "cosine",
+			reason: asInTransformers,
+			derive: func(r *resolver) any { return when(r.schedule().HasStable, "cosine") },
+			// A saved recipe that spelled it out could not be given another schedule without removing it.
+			unsaved:  true,
+			optional: true,
+			choices:  &choices{supported: slices.Sorted(maps.Keys(job.DecayTypes))},
+			check: func(r *resolver) string {
+				return r.needsSchedule(r.spec.DecayType != "", func(s job.Schedule) bool { return s.HasStable })
 			},
 			remote: anyValue,
 		},
@@ -90,6 +121,42 @@ func optimizerKeys() []key {
 			remote:          anyValue,
 		},
 	}
+}
+
+func scheduleNames(matches func(job.Schedule) bool) (names []string) {
+	for _, s := range job.Schedules {
+		if matches(s) {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
+func (r *resolver) schedule() job.Schedule { return job.ScheduleNamed(r.spec.LRScheduler) }
+
+// needsSchedule returns the problem of a key that is set, although the job's schedule does not take it.
+func (r *resolver) needsSchedule(isSet bool, takesKey func(job.Schedule) bool) string {
+	return when(isSet && !takesKey(r.schedule()), "has no effect with lr_scheduler %s; remove it, or use %s",
+		r.spec.LRScheduler, wordlist.Or(scheduleNames(takesKey)))
+}
+
+func checkMinLRRatio(r *resolver) string {
+	if s := r.schedule(); s.HasMinimum && !s.HasStable && r.spec.MinLRRatio == 0 {
+		return "missing; lr_scheduler " + s.Name + " needs the fraction of learning_rate at which it ends, such as 0.1"
+	}
+	return r.needsSchedule(r.spec.MinLRRatio > 0, func(s job.Schedule) bool { return s.HasMinimum })
+}
+
+func checkDecaySteps(r *resolver) string {
+	s := r.spec
+
+	switch {
+	case !r.schedule().HasStable:
+		return r.needsSchedule(s.NumDecaySteps > 0, func(s job.Schedule) bool { return s.HasStable })
+	case s.NumDecaySteps == 0:
+		return "missing; lr_scheduler " + s.LRScheduler + " needs the number of steps in which the learning rate falls at the end"
+	}
+	return when(s.MaxSteps > 0 && s.NumDecaySteps > s.MaxSteps, "%d with max_steps %d; expected at most that", s.NumDecaySteps, s.MaxSteps)
 }
 
 // usualWidth is the hidden size of BERT base and GPT-2 small. The learning rates in job.Methods assume this size.

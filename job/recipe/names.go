@@ -52,6 +52,8 @@ var suggestedKeys = map[string]map[string]string{
 		"learning_rate_scheduler":  "lr_scheduler",
 		"lr_scheduler_type":        "lr_scheduler",
 		"scheduler":                "lr_scheduler",
+		"cosine_min_lr_ratio":      "min_lr_ratio",
+		"min_lr_rate":              "min_lr_ratio",
 		"warmup":                   "warmup_steps",
 		"num_warmup_steps":         "warmup_steps",
 		"adam_eps":                 "adam_epsilon",

@@ -19,6 +19,7 @@ const (
 	FromFlag       Source = "flag"       // a change of the recipe, as by Recipe.With
 	FromAdapter    Source = "init_from"  // the adapter that the job continues
 	FromCheckpoint Source = "checkpoint" // the checkpoint of a resumed job
+	FromParent     Source = "fork_from"  // the run that the job is forked from
 	FromDefault    Source = "default"
 )
 
@@ -136,6 +137,9 @@ func (r *resolver) defaultOf(k *key) (any, Setting) {
 		if saved := r.saved(k); saved.IsValid() {
 			return saved.Interface(), Setting{Source: FromCheckpoint}
 		}
+		if kept := r.keptFromParent(k); kept.IsValid() {
+			return kept.Interface(), Setting{Source: FromParent}
+		}
 		if value, reason := k.choose(r); value != nil {
 			return value, Setting{Source: FromDefault, Reason: cmp.Or(reason, k.reason), Chosen: reason != ""}
 		}
@@ -238,6 +242,7 @@ func (r *resolver) setDerivedFields() {
 		s.GroupRows = saved.GroupRows
 		s.StopTokens = saved.StopTokens
 		s.ReasoningTags = saved.ReasoningTags
+		s.Fork = saved.Fork
 		return
 	}
 
@@ -248,8 +253,20 @@ func (r *resolver) setDerivedFields() {
 	s.StopTokens = r.facts.Tokens.StopTokens
 	s.ReasoningTags = r.facts.Tokens.ReasoningTags
 
+	// A fork's head is the parent's, so it keeps its scale.
+	parent := r.facts.Parent.Spec
+	if parent != nil {
+		s.Fork = r.facts.Parent.Fork
+		s.TargetScale = parent.TargetScale
+		s.NewHead = parent.NewHead
+		s.HeadBias = parent.HeadBias
+	}
+
 	if r.facts.Data.Task != "" {
 		s.Input = r.inputFormat()
+	}
+	if parent != nil {
+		s.Input.Unit = parent.Input.Unit
 	}
 }
 

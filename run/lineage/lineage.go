@@ -1,5 +1,5 @@
 // Package lineage follows a model back through the runs that have trained it, so that it is not scored on their training examples
-// unnoticed. It reads the runs' datasets, because an exported model holds nothing of its records.
+// unnoticed. It reads the runs' datasets, because an exported model holds nothing of its records. It also opens the parent of a fork.
 package lineage
 
 import (
@@ -129,6 +129,10 @@ func (s *search) warn(format string, args ...any) {
 const mayHaveLeaked = "%s may have been trained on the examples that are scored: %v"
 
 func (s *search) checkParents(ctx context.Context, spec job.Spec) {
+	if spec.ForkFrom != "" {
+		dir, _ := job.SplitForkPoint(spec.ForkFrom)
+		s.check(ctx, dir)
+	}
 	if spec.InitFrom != "" {
 		s.check(ctx, spec.InitFrom)
 	}

@@ -41,6 +41,7 @@ type Chart struct {
 	Series []Series
 
 	machines machinePanel
+	forks    []float64 // the steps after which the run was forked
 }
 
 // Series is a sequence of points of one color, joined by a line.
@@ -97,8 +98,30 @@ func (c Chart) draw(width vg.Length) ([]byte, error) {
 		}
 	}
 
+	if err := c.drawForks(p); err != nil {
+		return nil, err
+	}
+
 	c.layOut(p)
 	return c.render(p, width)
+}
+
+// drawForks adds a dashed vertical line for each fork.
+func (c Chart) drawForks(p *plot.Plot) error {
+	for i, step := range c.forks {
+		line, err := plotter.NewLine(plotter.XYs{{X: step, Y: p.Y.Min}, {X: step, Y: p.Y.Max}})
+		if err != nil {
+			return err
+		}
+
+		line.Color = gray
+		line.Dashes = []vg.Length{4, 3}
+		p.Add(line)
+		if i == 0 {
+			p.Legend.Add("fork  ", line)
+		}
+	}
+	return nil
 }
 
 // layOut marks the axes, and leaves room around the points and for the legend.
@@ -123,7 +146,7 @@ func (c Chart) layOut(p *plot.Plot) {
 	p.Legend.Left = c.Ticks != nil
 
 	height := p.Y.Max - p.Y.Min
-	entries := 0.0
+	entries := float64(min(1, len(c.forks)))
 	for _, s := range c.Series {
 		if s.Name != "" {
 			entries++

@@ -3,7 +3,9 @@ package report
 import (
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
+	"strings"
 
 	"carillon/job/recipe"
 	"carillon/job/tasks"
@@ -19,7 +21,9 @@ func Curve(steps []train.Metrics) Chart {
 	name := tasks.AsLoss
 	for _, m := range steps {
 		name = m.LossName()
-		trained = append(trained, Point{X: float64(m.Step), Estimate: metrics.Estimate{Value: name.Of(m.Loss)}})
+		if !m.Skipped {
+			trained = append(trained, Point{X: float64(m.Step), Estimate: metrics.Estimate{Value: name.Of(m.Loss)}})
+		}
 		if m.Initial != nil && m.Initial.EvalLoss != nil {
 			validation = append(validation, Point{X: 0, Estimate: metrics.Estimate{Value: name.Of(*m.Initial.EvalLoss)}})
 		}
@@ -41,6 +45,32 @@ func (c Chart) WithMachines(steps run.Curve, timeline run.Timeline) Chart {
 	return c
 }
 
+// withForks marks the step of each fork.
+func (c Chart) withForks(forks []run.Fork) Chart {
+	for _, f := range forks {
+		c.forks = append(c.forks, float64(f.Step))
+	}
+	return c
+}
+
+// historyLines says what each fork has changed, and which steps were skipped.
+func historyLines(r run.Record, steps run.Curve) (lines []string) {
+	for _, f := range r.Lineage.Forks {
+		lines = append(lines, fmt.Sprintf("forked from %s after step %d: %s", filepath.Base(f.Parent), f.Step, f.Describe()))
+	}
+
+	var skipped []string
+	for _, m := range steps {
+		if m.Skipped {
+			skipped = append(skipped, fmt.Sprint(m.Step))
+		}
+	}
+	if skipped != nil {
+		lines = append(lines, "skipped steps: "+strings.Join(skipped, ", "))
+	}
+	return lines
+}
+
 // movingMean replaces each point by its mean with up to n points on either side.
 func movingMean(points []Point, n int) []Point {
 	means := make([]Point, len(points))
@@ -57,6 +87,7 @@ func movingMean(points []Point, n int) []Point {
 // objectiveLines returns a line "NAME: from 0.5000 to 0.8000" for each metric in Metrics.Objective. The numbers are
 // the means over the first and the last tenth of the steps.
 func objectiveLines(steps run.Curve) (lines []string) {
+	steps = steps.Trained()
 	if len(steps) == 0 {
 		return nil
 	}

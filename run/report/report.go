@@ -41,7 +41,7 @@ func Write(r *run.Run, steps run.Curve) error {
 	files := map[string][]byte{}
 	var curveHTML, forgettingHTML []byte
 	if len(steps) > 0 {
-		chart := Curve(steps).WithMachines(steps, timeline)
+		chart := Curve(steps).withForks(r.Lineage.Forks).WithMachines(steps, timeline)
 		if files[curveFile], curveHTML, err = drawTwice(chart); err != nil {
 			return err
 		}
@@ -107,6 +107,7 @@ func page(r *run.Run, steps run.Curve, timeline run.Timeline, curveHTML, forgett
 		"Task":            r.Task.Wording().Name,
 		"Settings":        settings(r.Record),
 		"Loss":            r.Task.LossName(),
+		"History":         historyLines(r.Record, steps),
 		"Objective":       slices.Concat(datasetLines(r.Record, steps), objectiveLines(steps)),
 		"Curve":           curveHTML,
 		"Machines":        MachineChanges(steps, timeline),

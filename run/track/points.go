@@ -67,7 +67,9 @@ func stepPoints(steps []train.Metrics, earliest, now time.Time) (points []point)
 			points = append(points, evaluationPoints(*m.Initial, loss, 0, ended)...)
 		}
 
-		add("train/"+string(loss), loss.Of(m.Loss))
+		if !m.Skipped {
+			add("train/"+string(loss), loss.Of(m.Loss))
+		}
 		for _, key := range slices.Sorted(maps.Keys(m.Objective)) {
 			if key != string(loss) {
 				add(metricName("train/"+key), m.Objective[key])

@@ -6,6 +6,8 @@
 // recorded. A digest hashes the training state and its history. If the digest of a step was not recorded, a later
 // digest therefore still verifies that step.
 //
+// A fork is reproduced with its whole chain: each ancestor is trained again up to the step of the fork.
+//
 // A difference is a result, not an error. The run's directory and checkpoints are only read.
 package reproduce
 
@@ -55,6 +57,7 @@ type reproduction struct {
 	recorded job.Spec // the settings in run.json
 	plan     *carillon.Plan
 	result   *Result
+	parent   string  // the directory in which the parent of a fork was trained again, or ""
 	want     digests // the digests that the original run has recorded
 }
 
@@ -71,7 +74,7 @@ func Run(ctx context.Context, env carillon.Env, dir string, o Options) (*Result,
 	}
 
 	// The first stage that finds a difference ends the comparison.
-	stages := []func(context.Context) error{x.readRun, x.makePlan, x.compareInputs, x.copyCheckpoint, x.train}
+	stages := []func(context.Context) error{x.readRun, x.reproduceParent, x.makePlan, x.compareInputs, x.copyCheckpoint, x.train}
 	for _, stage := range stages {
 		if err := stage(ctx); err != nil {
 			return nil, err
@@ -179,6 +182,10 @@ func (x *reproduction) recipe() (carillon.Recipe, error) {
 
 	changes := append(slices.Clone(x.Changes), "output_dir="+x.Out, "store=", "probes=", "init_sha256=",
 		"cpu_threads=0", "min_nodes=1", "max_nodes=0", fmt.Sprint("nodes=", max(1, x.Nodes)))
+
+	if x.parent != "" {
+		changes = append(changes, "fork_from="+job.ForkPoint(x.parent, x.recorded.Fork.Step))
+	}
 
 	// The watched files are needed only if they are part of the tokenized dataset.
 	if !x.recorded.NodesWatch() {

@@ -129,7 +129,7 @@ func (r *Result) chart() *report.Chart {
 
 // addCurve adds a downsampled loss curve to a chart, and labels the y axis with the name of the loss.
 func addCurve(c *report.Chart, name string, curve run.Curve) {
-	if len(curve) == 0 {
+	if curve = curve.Trained(); len(curve) == 0 {
 		return
 	}
 

@@ -102,9 +102,11 @@ func (x *reproduction) chooseSteps(ctx context.Context) (err error) {
 // checkDrills rejects an injected failure (a drill) that is scheduled outside the steps to be trained.
 func (x *reproduction) checkDrills() error {
 	local, _ := x.Runner.(carillon.Local)
+	first := max(x.result.First, x.recorded.Fork.Step+1)
+
 	for _, d := range local.Drills {
-		if r := x.result; d.Step < r.First || d.Step > r.Last {
-			return job.BadInput(fmt.Errorf("drill %v: it would never fire; expected a step from %d to %d", d, r.First, r.Last))
+		if r := x.result; d.Step < first || d.Step > r.Last {
+			return job.BadInput(fmt.Errorf("drill %v: it would never fire; expected a step from %d to %d", d, first, r.Last))
 		}
 	}
 	return nil

@@ -212,6 +212,10 @@ func (j *judge) checkEarlyEnd(ended *ledger.Job, why string) {
 		excuses = append(excuses, objstore.ErrFull.Error(), errSlowDown.Error())
 	}
 
+	if j.damaged[ended.ID] {
+		excuses = append(excuses, forkHasNoStart)
+	}
+
 	for _, excuse := range excuses {
 		if strings.Contains(why, excuse) {
 			j.ends[excuse]++

@@ -13,6 +13,7 @@ import (
 	"carillon/job"
 	"carillon/job/rng"
 	"carillon/objstore"
+	"carillon/shard"
 	"carillon/train"
 )
 
@@ -25,16 +26,18 @@ const (
 	usualKind    = "cuda toy"
 )
 
-// fault is a hardware fault of a node. All faults except flipsABit last until the node ends.
+// fault is a hardware fault of a node. All faults except flipsABit and returnsNaNOnce last until the node ends.
 type fault string
 
 const (
-	hangs         fault = "the device hangs"
-	hostHangs     fault = "the host hangs"
-	fails         fault = "the device fails"
-	failsToUpload fault = "the device fails after an update"
-	failsItsTest  fault = "the device gets its test batch wrong"
-	flipsABit     fault = "a bit of the weights flips"
+	hangs          fault = "the device hangs"
+	hostHangs      fault = "the host hangs"
+	fails          fault = "the device fails"
+	failsToUpload  fault = "the device fails after an update"
+	failsItsTest   fault = "the device gets its test batch wrong"
+	returnsNaN     fault = "the device returns NaN, also in its test batch"
+	returnsNaNOnce fault = "the device returns NaN once"
+	flipsABit      fault = "a bit of the weights flips"
 
 	// These faults concern a node that has its state on two devices.
 	secondFails     fault = "the second device fails"
@@ -97,6 +100,15 @@ func (m *toy) Devices() ([]int, int) { return make([]int, m.node.machine.devices
 func (m *toy) Stepped()              {}
 func (m *toy) Close()                {}
 
+// Start also simulates a device that returns NaN.
+func (m *toy) Start(b *shard.Batch, dropout rng.Key, yield func() error) (engine.Pass, error) {
+	pass, err := m.Device.Start(b, dropout, yield)
+	if m.node.fault.Load() == returnsNaN || m.node.fault.CompareAndSwap(returnsNaNOnce, fault("")) {
+		return enginetest.NaNPass{Pass: pass}, err
+	}
+	return pass, err
+}
+
 // Concurrency also simulates a hung host, because the watchdog does not monitor this call.
 func (m *toy) Concurrency() int {
 	if m.node.fault.Load() == hostHangs {
@@ -125,7 +137,7 @@ func (m *toy) before(call enginetest.Call) error {
 
 	case enginetest.SelfTest:
 		n.compute(n.machine.batchTime()/4 + time.Duration(n.machine.testTime.Load()))
-		if n.machine.wrong.Load() || n.fault.Load() == failsItsTest {
+		if n.machine.wrong.Load() || n.fault.Load() == failsItsTest || n.fault.Load() == returnsNaN {
 			return engine.ErrWrongResults
 		}
 

@@ -32,8 +32,11 @@ type toyJob struct {
 	keys string     // YAML, beyond commonKeys
 	data shard.Hash // the dataset; zero for the task's default
 
+	parent *toyJob // the job whose last checkpoint this one is forked from, or nil
+
 	records map[uint64]train.Record // by step
 	last    checkpoint.Manifest
+	store   objstore.Mem // has a copy of last
 }
 
 const commonKeys = `base_model: toy
@@ -67,8 +70,16 @@ var (
 	long           = &toyJob{name: "long", keys: "method: lora\nmax_steps: 200\neval_steps: 0\n"}
 	wide           = &toyJob{name: "wide", keys: "method: lora\nmax_steps: 200\neval_steps: 0\nlanes: 12\n"}
 
+	// The fork has another batch, schedule and length than its parent, and skips a step.
+	forked = &toyJob{
+		name: "fork",
+		keys: "method: lora\nmax_steps: 38\neval_steps: 6\nload_best_model_at_end: true\nlanes: 5\nskip_steps: [25]\n" +
+			"lr_scheduler: warmup_stable_decay\nnum_decay_steps: 5\n",
+		parent: plain,
+	}
+
 	// Lives use only the shortest recipes.
-	shortest = []*toyJob{plain, bucketed, best, patient, gathered, streamed, sharded, sharded, shardedPatient}
+	shortest = []*toyJob{plain, bucketed, best, patient, gathered, streamed, sharded, sharded, shardedPatient, forked}
 	recipes  = append(slices.Compact(slices.Clone(shortest)), long, wide)
 )
 
@@ -151,6 +162,10 @@ func (r *toyJob) submission(name job.ID, otherKeys string) wire.JobInfo {
 		panic(err)
 	}
 	spec := parsed.Spec()
+	if r.parent != nil {
+		from := r.parent.last
+		spec.Fork = job.Fork{Step: from.Step, Digest: from.Digest, Position: 8 * from.Step}
+	}
 
 	var base [32]byte
 	shardHash := cmp.Or(r.data, shardHashes[spec.TaskType])
@@ -185,6 +200,9 @@ func runUndisturbed(t *testing.T) {
 
 				r.records = w.judge.records()
 				r.last = w.bucket.latest("a")
+				if err := checkpoint.Copy(w.ctx, w.bucket.Mem, r.last, &r.store, "a"); err != nil {
+					w.t.Fatal(err)
+				}
 			})
 		}
 

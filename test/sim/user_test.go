@@ -14,6 +14,7 @@ import (
 	"carillon/cluster/node"
 	"carillon/cluster/wire"
 	"carillon/job"
+	"carillon/objstore"
 )
 
 // This file has the actions of users. Unlike the real commands, they check no preconditions, because another user
@@ -39,7 +40,36 @@ func (w *world) submit(name job.ID, r *toyJob, otherKeys string) error {
 	if m := w.bucket.latest(name); m.Identity != "" && recipeOf[m.Identity] != r {
 		w.judge.excuse(name, sharedName...)
 	}
-	return w.cluster.submit(r.submission(name, otherKeys))
+
+	info := r.submission(name, otherKeys)
+	w.inherit(info, r)
+	return w.cluster.submit(info)
+}
+
+// forkHasNoStart is the error of a fork whose checkpoints were all destroyed.
+const forkHasNoStart = "no intact checkpoint of this fork"
+
+// inherit gives a fork that has no checkpoint that of its parent, as package launch does.
+func (w *world) inherit(info wire.JobInfo, r *toyJob) {
+	if r.parent == nil {
+		return
+	}
+
+	// Like any resumed job, the fork must not replace a HEAD that a running job uses.
+	j := w.cluster.ledger().Jobs[info.ID]
+	isRunning := j != nil && j.End == nil
+	if _, err := checkpoint.Latest(w.ctx, w.bucket.Mem, info.ID); isRunning || !errors.Is(err, objstore.ErrNotExist) {
+		return
+	}
+
+	m, _ := checkpoint.Latest(w.ctx, &r.parent.store, "a")
+	m.Identity = info.Identity
+	m.Spec = info.Spec
+	m.Eval = nil
+
+	// It may fail if a job on a laptop saves under this name meanwhile.
+	err := checkpoint.Copy(w.ctx, &r.parent.store, m, w.bucket.Mem, info.ID)
+	w.note("copy the parent's checkpoint to %s: %v", info.ID, err)
 }
 
 func (w *world) mustSubmit(name job.ID, r *toyJob, otherKeys string) {
@@ -168,6 +198,7 @@ func (w *world) trainLocally(name job.ID, r *toyJob, otherKeys string, changes .
 
 	// The job is first submitted without its data. The request fails only if the simulation has ended.
 	info := r.submission(name, otherKeys)
+	w.inherit(info, r)
 	info.Model = ""
 	_ = g.submit(wire.JobInfo{ID: name, Spec: info.Spec})
 

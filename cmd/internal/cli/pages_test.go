@@ -46,7 +46,9 @@ var realHub = hub.New(io.Discard)
 
 // clone gives the script what a reader of the docs has: the directory recipes, and the models under their names.
 func clone(ts *testscript.TestScript, _ bool, _ []string) {
-	ts.Check(os.Symlink(filepath.Join(root, "recipes"), ts.MkAbs("recipes")))
+	for _, dir := range []string{"recipes", "demo"} {
+		ts.Check(os.Symlink(filepath.Join(root, dir), ts.MkAbs(dir)))
+	}
 
 	be, err := backend.Open(context.Background(), backend.Options{Name: backend.Go})
 	ts.Check(err)

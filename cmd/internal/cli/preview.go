@@ -12,6 +12,7 @@ type previewFlags struct {
 	recipeFlags
 	compute envFlags
 	n       int
+	step    uint64
 }
 
 func previewCommand() *cobra.Command {
@@ -28,12 +29,15 @@ prompts, which are shown with their rewards.
 
 It checks everything that training checks, so a recipe that it shows can be trained. Only the
 base model's weights may be missing, which is a warning.`,
-		Example: `  carillon preview recipes/demo.yaml -n 3 --set sample_packing=true`,
-		Args:    oneRecipe,
-		RunE:    func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
+		Example: `  carillon preview recipes/demo.yaml -n 3 --set sample_packing=true
+  carillon preview runs/chats --step 120`,
+		Args: oneRecipe,
+		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
 
 	cmd.Flags().IntVarP(&f.n, "number", "n", 5, "`number` of examples to show")
+	cmd.Flags().Uint64Var(&f.step, "step", 0, "show all examples of this `step` instead")
+	cmd.MarkFlagsMutuallyExclusive("number", "step")
 	jsonFlag(cmd)
 	f.add(cmd)
 	f.compute.add(cmd)
@@ -54,20 +58,26 @@ func (f previewFlags) run(cmd *cobra.Command, file string) error {
 		return err
 	}
 
-	rows, err := p.Preview(cmd.Context(), f.n)
+	var preview report.Preview
+	if cmd.Flags().Changed("step") {
+		preview.Rows, err = p.PreviewStep(cmd.Context(), f.step)
+	} else {
+		preview.Rows, err = p.Preview(cmd.Context(), f.n)
+	}
 	if err != nil {
 		v.end()
 		return err
 	}
 
-	sampled, err := carillon.SampleAnswers(cmd.Context(), env, p, f.n)
+	preview.Sampled, err = carillon.SampleAnswers(cmd.Context(), env, p, f.n)
 	v.end()
 	if err != nil {
 		return err
 	}
 
 	defer p.AnnounceSettings(env)
-	preview := report.Preview{Objective: p.Spec.Objective, Rows: rows, Report: p.Report(), Sampled: sampled}
+	preview.Objective = p.Spec.Objective
+	preview.Report = p.Report()
 	if wantsJSON(cmd) {
 		return preview.WriteJSON(cmd.OutOrStdout())
 	}

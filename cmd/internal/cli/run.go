@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"al.essio.dev/pkg/shellescape"
@@ -35,6 +36,7 @@ type runFlags struct {
 	keepsLast bool // export the last checkpoint, although --metric would select the best one
 	answers   int
 	resume    bool
+	fork      string // the step of the run to fork, or "last"
 }
 
 func (f *runFlags) add(cmd *cobra.Command) {
@@ -44,6 +46,7 @@ func (f *runFlags) add(cmd *cobra.Command) {
 	flags.StringP("out", "o", "", "`directory` of the run (default: runs/NAME)")
 	standsFor(cmd, "out", "output_dir")
 	flags.BoolVar(&f.resume, "resume", false, "continue from the newest checkpoint")
+	flags.StringVar(&f.fork, "fork", "", "continue RUN from a `step`, or last, with changes")
 	metricFlag(cmd, "selects the best checkpoint")
 	keyFlag(cmd, "threshold", "threshold", thresholdUsage)
 	flags.IntVar(&f.answers, "answers", 0, answersUsage)
@@ -76,9 +79,15 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 		return nil, fmt.Errorf("--name %q: expected lowercase letters, digits and -", f.name)
 	}
 
+	if changed("fork") {
+		if err := f.parseFork(cmd, arg); err != nil {
+			return nil, err
+		}
+	}
+
 	repeatsRun := run.Is(arg) && !f.resume
 	if repeatsRun && !changed("out") && !changed("dry-run") {
-		return nil, usage(cmd, "%s is a run: --resume continues it, and --out DIR trains its recipe again", arg)
+		return nil, usage(cmd, "%s is a run: --resume continues it, --fork changes it, and --out DIR trains its recipe again", arg)
 	}
 	if repeatsRun && !changed("store") {
 		// The copied recipe may name a store, which already holds the earlier run's checkpoints. Clear that key, so
@@ -114,6 +123,33 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 		return nil, err
 	}
 	return f.planOrResume(cmd, env, recipe, runner)
+}
+
+// parseFork turns --fork into a change of the recipe of the run in dir. The fork is named after its directory, so that it can share
+// its parent's store.
+func (f *runFlags) parseFork(cmd *cobra.Command, dir string) error {
+	out := cmd.Flags().Lookup("out").Value.String()
+	step, err := strconv.ParseUint(f.fork, 10, 64)
+
+	switch {
+	case !run.Is(dir):
+		return usage(cmd, "--fork needs the directory of a run, and %s is none", dir)
+	case f.resume:
+		return usage(cmd, "--fork starts a new run; to resume that, name its own directory, and omit --fork")
+	case out == "" && !cmd.Flags().Changed("dry-run"):
+		return usage(cmd, "--fork needs --out, the directory of the new run")
+	case f.fork == "last":
+		f.set = append(f.set, "fork_from="+dir)
+	case err != nil || step == 0:
+		return usage(cmd, "--fork %s: expected the step of a checkpoint, or last", f.fork)
+	default:
+		f.set = append(f.set, "fork_from="+job.ForkPoint(dir, step))
+	}
+
+	if out != "" {
+		f.name = cmp.Or(f.name, string(job.IDFor(filepath.Base(out))))
+	}
+	return nil
 }
 
 // planOrResume plans the recipe as a new job, or with --resume as the continuation of its run.
@@ -160,25 +196,45 @@ func (f runFlags) trainOnly(
 	return carillon.Train(cmd.Context(), env, p, o)
 }
 
-// withLongerCommand adds to a *carillon.LongerError the command that trains longer. It returns other errors unchanged.
-func withLongerCommand(cmd *cobra.Command, store string, err error) error {
-	if longer, ok := errors.AsType[*carillon.LongerError](err); ok {
-		return fmt.Errorf("%w: %s", err, againCommand(cmd, longer.Run, store, "-longer", longer.Set))
+// withForkCommand adds to a *carillon.ForkableError the command that goes on. It returns other errors unchanged.
+func withForkCommand(cmd *cobra.Command, store string, err error) error {
+	e, ok := errors.AsType[*carillon.ForkableError](err)
+	if !ok {
+		return err
 	}
-	return err
+
+	suffix := "-2"
+	for n := 3; run.Is(e.Run.Dir + suffix); n++ {
+		suffix = fmt.Sprint("-", n)
+	}
+	if e.Step == 0 {
+		return fmt.Errorf("%w:\n  %s", err, againCommand(cmd, e.Run, store, suffix, e.Set))
+	}
+
+	dir := relative(e.Run.Dir)
+	args := []string{dir, "--fork", fmt.Sprint(e.Step)}
+	for _, change := range e.Set {
+		args = append(args, "--set", change)
+	}
+
+	command := sameCommand(cmd)
+	if store != "" && hasFlag(cmd, "store") && !strings.Contains(command, " --store ") {
+		args = append(args, "--store", store)
+	}
+	return fmt.Errorf("%w:\n  %s %s", err, command, shellescape.QuoteCommand(append(args, "--out", dir+suffix)))
 }
 
 // printRun handles the run and the error that carillon.Train has returned. After an error, it prints the run only if
 // training has finished or stopped cleanly. The error is returned in any case.
 func (f runFlags) printRun(cmd *cobra.Command, r *carillon.Run, store string, err error) error {
 	if r == nil {
-		return withLongerCommand(cmd, store, err)
+		return withForkCommand(cmd, store, err)
 	}
 
 	stoppedCleanly := r.State == job.Stopped && !errors.Is(err, context.Canceled)
 	hasOutcome := r.State == job.Finished || stoppedCleanly
 	if err != nil && !hasOutcome {
-		return err
+		return withForkCommand(cmd, store, err)
 	}
 
 	if printErr := f.print(cmd, r, store); printErr != nil {
@@ -297,7 +353,7 @@ func againCommand(cmd *cobra.Command, r *carillon.Run, store, suffix string, cha
 // sameCommand returns the current command with only the flags that must be repeated to resume or rerun the job, such as
 // --coordinators. It omits the flags that the run's recipe records, and those that apply only once.
 func sameCommand(cmd *cobra.Command) string {
-	omitted := []string{"set", "name", "resume", "base", "replay", "hold", "detach"}
+	omitted := []string{"set", "name", "resume", "fork", "base", "replay", "hold", "detach"}
 
 	text := cmd.CommandPath()
 	cmd.Flags().Visit(func(f *pflag.Flag) {

@@ -66,18 +66,19 @@ func TestScripts_Race(t *testing.T) {
 			return nil
 		},
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
-			"tiny":   tiny,
-			"prefix": prefix,
-			"saved":  saved,
-			"cut":    cut,
-			"nan":    nan,
-			"exits":  exits,
-			"taken":  taken,
-			"clone":  clone,
-			"user":   user,
-			"follow": follow,
-			"page":   page,
-			"python": python,
+			"tiny":     tiny,
+			"prefix":   prefix,
+			"saved":    saved,
+			"cut":      cut,
+			"nan":      nan,
+			"poisoned": poisoned,
+			"exits":    exits,
+			"taken":    taken,
+			"clone":    clone,
+			"user":     user,
+			"follow":   follow,
+			"page":     page,
+			"python":   python,
 
 			"probabilities": probabilities,
 			"samejob":       sameJob,
@@ -116,6 +117,15 @@ func tiny(ts *testscript.TestScript, _ bool, args []string) {
 
 	ts.Check(infertest.BaseWithSeed(be, base, uint64(seed)))
 	ts.Check(infertest.Adapter(be, base, adapter, 1))
+}
+
+// poisoned BASE makes a model whose loss is not finite for a text with a tilde.
+func poisoned(ts *testscript.TestScript, _ bool, args []string) {
+	be, err := backend.Open(context.Background(), backend.Options{Name: backend.Go})
+	ts.Check(err)
+	defer be.Close()
+
+	ts.Check(infertest.Poisoned(be, ts.MkAbs(args[0])))
 }
 
 // prefix BASE ADAPTER makes a prefix adapter for a model that tiny has made.

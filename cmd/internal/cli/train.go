@@ -33,7 +33,8 @@ func trainCommand() *cobra.Command {
 		Example: `  carillon train mails.csv --base sentence-transformers/all-MiniLM-L6-v2
   carillon train recipe.yaml --method full --epochs 3 --lr 5e-5
   carillon train recipe.yaml --set lora.r=16 --dry-run
-  carillon train runs/mails --resume`,
+  carillon train runs/mails --resume
+  carillon train runs/mails --fork last --epochs 6 --out runs/longer`,
 		Long: `DATA is a CSV, TSV, Excel, JSON or Parquet file, and RECIPE a YAML file. The task, the columns
 and all settings that you omit are chosen for the data. The run's directory receives the adapter
 or the model, a report, the logs and the checkpoints.
@@ -85,7 +86,7 @@ func (f trainFlags) run(cmd *cobra.Command, arg string) error {
 
 	if f.dryRun {
 		if err := carillon.CheckResume(cmd.Context(), env, p); err != nil {
-			return withLongerCommand(cmd, p.Spec.Store, err)
+			return withForkCommand(cmd, p.Spec.Store, err)
 		}
 		return f.printMemory(cmd, env, v, p)
 	}

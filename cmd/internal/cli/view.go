@@ -183,6 +183,10 @@ func (v *view) statusLine(s run.Status, now time.Time) string {
 		return strings.Join(s.Nodes, ", ")
 	}
 
+	if m.Skipped {
+		return fmt.Sprintf("step %d/%d  skipped", m.Step, s.Steps)
+	}
+
 	line := fmt.Sprintf("step %d/%d  %s", m.Step, s.Steps, m.LossName().Format(m.Loss))
 	if v.terminal {
 		line = bar(m.Step, s.Steps) + " " + line

@@ -1,0 +1,58 @@
+package job
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Fork says where a job continues the training of another, its parent. It is part of the job's identity. The zero value means that
+// the job is no fork.
+type Fork struct {
+	Step   uint64 `json:"step"`   // the step of the parent's checkpoint
+	Digest string `json:"digest"` // the digest of its state, in hex
+
+	// Position is the number of examples that count as drawn after Step. It is 0 if the fork has other training data.
+	Position uint64 `json:"position"`
+	// Warmup is the number of warmup steps. It is the parent's, unless the fork has other settings for the warmup.
+	Warmup uint64 `json:"warmup"`
+
+	// SameValidation says that the validation losses of both jobs can be compared.
+	SameValidation bool `json:"same_validation,omitempty"`
+	// InheritsBest says that the parent's checkpoints up to Step remain candidates for the best one.
+	InheritsBest bool `json:"inherits_best,omitempty"`
+}
+
+// IsFork reports whether the job starts from a checkpoint of another.
+func (s Batching) IsFork() bool { return s.Fork.Step > 0 }
+
+// PositionAfter returns the number of examples that the job has drawn after a step.
+func (s Batching) PositionAfter(step uint64) uint64 {
+	return s.Fork.PositionAfter(step, uint64(s.Lanes)*uint64(s.MicroBatchSize))
+}
+
+// PositionAfter returns the number of examples that are drawn after a step, if each step since the fork has drawn batchSize. For an
+// earlier step, it answers as if there were no fork.
+func (f Fork) PositionAfter(step, batchSize uint64) uint64 {
+	if step < f.Step {
+		return step * batchSize
+	}
+	return f.Position + (step-f.Step)*batchSize
+}
+
+// Skips reports whether skip_steps has a step, counted from 1.
+func (s Batching) Skips(step uint64) bool { return slices.Contains(s.SkipSteps, step) }
+
+// ForkPoint returns the value of fork_from that names a step of the run in dir.
+func ForkPoint(dir string, step uint64) string { return fmt.Sprint(dir, "@", step) }
+
+// SplitForkPoint is the inverse of ForkPoint. The step is 0 if the text names only a directory.
+func SplitForkPoint(text string) (dir string, step uint64) {
+	if at := strings.LastIndexByte(text, '@'); at >= 0 {
+		if step, err := strconv.ParseUint(text[at+1:], 10, 64); err == nil && step > 0 {
+			return text[:at], step
+		}
+	}
+	return text, 0
+}

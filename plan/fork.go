@@ -1,0 +1,187 @@
+package plan
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"carillon/job"
+	"carillon/job/recipe"
+	"carillon/job/tasks"
+	"carillon/run"
+	"carillon/run/lineage"
+)
+
+// openParent opens the run that fork_from names, whose settings then replace the automatic ones.
+func (p *Plan) openParent(ctx context.Context, _ run.Env) (err error) {
+	if p.Spec.ForkFrom == "" {
+		return nil
+	}
+	if p.parent, err = lineage.OpenParent(ctx, p.Spec.ForkFrom); err != nil {
+		return fmt.Errorf("fork_from: %w", err)
+	}
+
+	p.facts.Parent = recipe.Parent{Spec: &p.parent.Spec, Point: job.ForkPoint(p.parent.Dir, p.parent.Step)}
+	return nil
+}
+
+// placeFork checks that the job can continue its parent's training, and decides where it does so in the data and in the schedule.
+func (p *Plan) placeFork(ctx context.Context, env run.Env) error {
+	if p.parent == nil {
+		return nil
+	}
+
+	changes := recipe.Changes(p.parent.Spec, p.Spec)
+	if err := p.checkSameModel(changes); err != nil {
+		return fmt.Errorf("fork_from: %w; to start a new job from the run's result, %s", err, p.useResultAdvice())
+	}
+
+	digest, err := p.parent.Digest(ctx)
+	if err != nil {
+		return fmt.Errorf("fork_from: %w", err)
+	}
+	own, err := p.Lineage(ctx, env)
+	if err != nil {
+		return err
+	}
+
+	before := p.parent.Spec
+	theirs := p.parent.Lineage
+	fork := job.Fork{Step: p.parent.Step, Digest: digest}
+
+	hasSameData := own.TrainSHA256 == theirs.TrainSHA256 && own.EpochRows == theirs.EpochRows
+	if hasSameData {
+		fork.Position = before.PositionAfter(fork.Step)
+	}
+	fork.SameValidation = p.hasSameValidation(own, changes)
+	fork.InheritsBest = fork.SameValidation && choosesBestAlike(before, p.Spec)
+
+	// The number of steps follows from the position, and a new warmup from the number of steps.
+	p.Spec.Fork = fork
+	fork.Warmup = p.Spec.Optimization.Warmup(p.Steps())
+	if before.WarmupSteps == p.Spec.WarmupSteps && before.WarmupRatio == p.Spec.WarmupRatio {
+		fork.Warmup = before.Warmup(before.TotalSteps(theirs.EpochRows))
+	}
+
+	p.Spec.Fork = fork
+	p.facts.Parent.Fork = fork
+	if err := p.checkForkSteps(); err != nil {
+		return err
+	}
+
+	// A device keeps the parent's precision and gradient checkpointing, unless the fork sets others.
+	changesDevice := func(c recipe.Change) bool { return c.Key == "bf16" || c.Key == "gradient_checkpointing" }
+	if !slices.ContainsFunc(changes, changesDevice) {
+		p.DeviceSettings = p.parent.Origin.DeviceSettings
+	}
+
+	record := run.Fork{Parent: p.parent.Dir, Step: fork.Step, Changes: changes, OtherData: !hasSameData}
+	p.forks = append(slices.Clip(theirs.Forks), record)
+	p.noteFork(record)
+	return nil
+}
+
+// checkSameModel returns an error if the parent's state would mean something else in this job.
+func (p *Plan) checkSameModel(changes []recipe.Change) error {
+	if err := recipe.CheckFork(changes); err != nil {
+		return err
+	}
+	if p.noWeights != nil {
+		return nil //nolint:nilerr // A preview has no weights to compare.
+	}
+
+	hash, err := p.Base.Hash()
+	if err != nil {
+		return err
+	}
+	if fmt.Sprintf("%x", hash) != p.parent.BaseSHA256 {
+		return fmt.Errorf("a fork cannot change the base model, whose hash is %.8x, and was %.16s", hash, p.parent.BaseSHA256)
+	}
+	return nil
+}
+
+func (p *Plan) useResultAdvice() string {
+	if p.parent.ExportsFullModel() {
+		return "set base_model instead"
+	}
+	return "set init_from instead"
+}
+
+// hasSameValidation reports whether the parent's validation losses are those that this job would have measured.
+func (p *Plan) hasSameValidation(own run.Lineage, changes []recipe.Change) bool {
+	theirs := p.parent.Lineage
+	before := p.parent.Spec
+
+	hasSameTokens := own.ValidationSHA256 == theirs.ValidationSHA256 && own.ValidationTokens == theirs.ValidationTokens
+	hasOtherNegatives := p.Spec.TaskType.Output() == tasks.Vector && before.BatchSize != p.Spec.BatchSize
+	return hasSameTokens && !hasOtherNegatives && recipe.KeepValidationLoss(changes)
+}
+
+// choosesBestAlike reports whether a parent has kept the checkpoints that its fork needs to choose the best one.
+func choosesBestAlike(parent, fork job.Spec) bool {
+	if fork.ChoosesByScore() {
+		return parent.ChoosesByScore() && parent.EvalSteps == fork.EvalSteps
+	}
+	return parent.TracksBest() && fork.TracksBest()
+}
+
+// checkForkSteps returns an error if the fork would run no step, or would change one of its parent's.
+func (p *Plan) checkForkSteps() error {
+	s := p.Spec
+	before := p.parent.Spec
+
+	switch {
+	case s.Fork.Step < before.Fork.Step:
+		return fmt.Errorf("fork_from: step %d was trained by the run's own parent; expected %d or later, or fork %s",
+			s.Fork.Step, before.Fork.Step, before.ForkFrom)
+	case p.Steps() <= s.Fork.Step:
+		return fmt.Errorf("fork_from: the job has no step after step %d; raise max_steps or num_epochs, which include the parent's",
+			s.Fork.Step)
+	}
+
+	for _, step := range s.SkipSteps {
+		if step <= s.Fork.Step && !before.Skips(step) {
+			return fmt.Errorf("skip_steps: the parent has already trained step %d; fork from an earlier checkpoint than that of step %d",
+				step, s.Fork.Step)
+		}
+	}
+	return nil
+}
+
+// noteFork tells the user what the fork changes, and how its data and its learning rate continue.
+func (p *Plan) noteFork(f run.Fork) {
+	s := p.Spec
+	before := p.parent.Spec
+	steps := p.Steps()
+
+	data := "the examples continue in their order"
+	if f.OtherData {
+		data = "the first epoch on the new data begins"
+	}
+
+	p.notes = append(p.notes,
+		fmt.Sprintf("fork of %s after step %d: %s", f.Parent, f.Step, f.Describe()),
+		fmt.Sprintf("%s; the learning rate is %.3g in step %d (%.3g in the step before), and %.3g in the last step, %d", data,
+			s.LearningRateAt(f.Step, steps), f.Step+1, before.LearningRateAt(f.Step-1, before.TotalSteps(p.parent.Lineage.EpochRows)),
+			s.LearningRateAt(steps-1, steps), steps))
+
+	switch {
+	case !s.Fork.SameValidation && p.Report().Validation > 0:
+		p.notes = append(p.notes, "the parent's validation losses cannot be compared with the fork's, so only the fork's count")
+	case !s.Fork.InheritsBest && s.TracksBest():
+		p.notes = append(p.notes, "the best checkpoint is chosen among the fork's own, because the parent has kept others")
+	}
+}
+
+// Lineage returns what a run records for forks. It requires p.HasData(). Forks is nil if the plan resumes a job.
+func (p *Plan) Lineage(ctx context.Context, env run.Env) (run.Lineage, error) {
+	hashes, err := p.DataHashes(ctx, env)
+
+	return run.Lineage{
+		Forks:            p.forks,
+		TrainSHA256:      hashes.Train,
+		ValidationSHA256: hashes.Validation,
+		EpochRows:        p.Report().EpochRows(),
+		ValidationTokens: p.Report().ValidationTokens,
+	}, err
+}

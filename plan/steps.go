@@ -1,0 +1,67 @@
+package plan
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"carillon/data"
+	"carillon/job"
+	"carillon/run"
+	"carillon/shard"
+)
+
+// This file looks up the examples of steps. Its methods require p.HasData().
+
+// PreviewStep returns the rows that a step trains on, counted from 1, in the order of the lanes. For a skipped step, it returns those
+// that are left out.
+func (p *Plan) PreviewStep(ctx context.Context, step uint64) ([]data.PreviewRow, error) {
+	first := p.Spec.Fork.Step + 1
+
+	switch {
+	case p.Spec.IsFitted():
+		return nil, job.BadInput(fmt.Errorf("method %s runs no steps", p.Spec.Method))
+	case step > 0 && step < first:
+		parent, _ := job.SplitForkPoint(p.Spec.ForkFrom)
+		return nil, job.BadInput(fmt.Errorf("step %d was trained before the fork; preview %s instead", step, parent))
+	case step == 0 || step > p.Steps():
+		return nil, job.BadInput(fmt.Errorf("the job has no step %d; expected %d to %d", step, first, p.Steps()))
+	}
+
+	sampler := shard.Sampler(p.Spec.SamplerConfig())
+	sampler.SkipSteps = nil
+
+	var examples []int
+	for _, d := range p.Index().Draws(sampler, step-1) {
+		examples = append(examples, d.Example)
+	}
+	return p.tokenized.PreviewExamples(ctx, examples)
+}
+
+// Records returns the file and line of the records in the examples with the given indices in the shard.
+func (p *Plan) Records(ctx context.Context, examples []int) (records []string, _ error) {
+	rows, err := p.tokenized.PreviewExamples(ctx, examples)
+	for _, row := range rows {
+		records = append(records, row.From...)
+	}
+
+	slices.Sort(records)
+	return slices.Compact(records), err
+}
+
+// StepsWith returns the steps after the given one that train on any of the examples.
+func (p *Plan) StepsWith(examples []int, after uint64) []uint64 {
+	return p.Index().StepsWith(shard.Sampler(p.Spec.SamplerConfig()), examples, after+1, p.Steps())
+}
+
+// checkSkipSteps returns an error if skip_steps has a step that the job lacks.
+func (p *Plan) checkSkipSteps(context.Context, run.Env) error {
+	if skipped := p.Spec.SkipSteps; len(skipped) > 0 && slices.Max(skipped) > p.Steps() && !p.Spec.IsFork() {
+		return fmt.Errorf("skip_steps: %d; expected steps up to the job's last, %d", slices.Max(skipped), p.Steps())
+	}
+
+	if len(p.Spec.SkipSteps) > 0 {
+		p.notes = append(p.notes, fmt.Sprintf("skip_steps: the steps %v change no weight", p.Spec.SkipSteps))
+	}
+	return nil
+}

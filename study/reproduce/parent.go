@@ -1,0 +1,49 @@
+package reproduce
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+
+	"carillon"
+	"carillon/job"
+)
+
+// reproduceParent trains the parent of a fork again, up to the step of the fork. The fork then starts from that new checkpoint, so
+// the original one need not exist any more.
+func (x *reproduction) reproduceParent(ctx context.Context) error {
+	fork := x.recorded.Fork
+	if !x.recorded.IsFork() || x.From >= fork.Step {
+		return nil
+	}
+
+	dir, _ := job.SplitForkPoint(x.spec.ForkFrom)
+	if x.result.Last <= fork.Step || x.From > 0 {
+		return job.BadInput(fmt.Errorf("the steps up to %d were trained before the fork; to check some of them, reproduce %s",
+			fork.Step, dir))
+	}
+
+	// The failures are injected into the run's own steps, and the ancestors may have other datasets.
+	o := Options{Runner: x.Runner, Nodes: x.Nodes, Out: filepath.Join(x.Out, "parent"), Steps: fork.Step, Store: x.Store}
+	if local, ok := o.Runner.(carillon.Local); ok {
+		local.Drills = nil
+		o.Runner = local
+	}
+
+	x.env.Note(fmt.Sprintf("the run is a fork: training %s again up to step %d", dir, fork.Step))
+	parent, err := Run(ctx, x.env, dir, o)
+	if err != nil {
+		return fmt.Errorf("the parent %s: %w", dir, err)
+	}
+
+	x.parent = o.Out
+	x.result.Warnings = append(x.result.Warnings, parent.Warnings...)
+	if !parent.Equal {
+		x.result.Step = parent.Step
+		x.result.Difference = parent.Difference
+		for _, c := range parent.Causes {
+			x.result.add(c.Kind, "in the parent %s: %s", dir, c.Text)
+		}
+	}
+	return nil
+}
