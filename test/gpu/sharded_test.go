@@ -115,6 +115,24 @@ func TestEachKindOfJobHasOneHashWhereverItsStateIs(t *testing.T) {
 	}
 }
 
+func TestAForkWithTheStateOnTheDevicesHasOneHash(t *testing.T) {
+	notInShort(t)
+	begin(t)
+
+	j := shardedJob(t, tasks.CausalLM, "max_steps=8", "save_steps=4", "save_total_limit=0")
+	parent := fakeGPUs(t, 3).train(j)
+	fork := j.with("fork_from=" + parent.Dir + "@4")
+
+	same := fakeGPUs(t, 2).train(fork)
+	checkSameBits(t, same, parent)
+	checkSays(t, same.log, "the state has moved to the devices")
+
+	changed := fork.with("skip_steps=[6]", "learning_rate=1e-4")
+	want := fakeGPUs(t, 1).train(changed.with("offload_optimizer=true"))
+	checkSameBits(t, fakeGPUs(t, 3).train(changed), want)
+	checkSameBits(t, fakeGPUs(t, 2).train(changed, "--nodes=2"), want)
+}
+
 func TestNoEventChangesTheHashOfAStateOnTheDevices(t *testing.T) {
 	notInShort(t)
 	begin(t)
