@@ -2,6 +2,8 @@ package checkpoint
 
 import (
 	"context"
+	"errors"
+	"slices"
 
 	"carillon/job"
 	"carillon/objstore"
@@ -33,7 +35,12 @@ func Copy(ctx context.Context, src objstore.Store, m Manifest, dst objstore.Stor
 
 	if m.BestSoFar != nil {
 		best := *m.BestSoFar
-		best.Name = Name(head.Generation, best.Best.Step)
+		best.Name = Name(head.Generation, m.Step)
+		if best.Best.Step != m.Step {
+			if best.Name, err = nameInCopy(ctx, dst, id, head, best.Best.Step); err != nil {
+				return err
+			}
+		}
 		m.BestSoFar = &best
 	}
 
@@ -43,4 +50,19 @@ func Copy(ctx context.Context, src objstore.Store, m Manifest, dst objstore.Stor
 	m.Fingerprint = ""
 	_, err = Commit(ctx, dst, head, m)
 	return err
+}
+
+// nameInCopy returns the name of a step's checkpoint in the job that is copied to. An earlier copy may be of an earlier generation.
+func nameInCopy(ctx context.Context, store objstore.Store, id job.ID, head Head, step uint64) (string, error) {
+	present, err := List(ctx, store, id)
+	if err != nil && !errors.Is(err, ErrDamaged) {
+		return "", err
+	}
+
+	for _, m := range slices.Backward(present) {
+		if m.Step == step {
+			return m.Name(), nil
+		}
+	}
+	return Name(head.Generation, step), nil
 }

@@ -3,6 +3,7 @@ package data
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -58,7 +59,11 @@ func (t *Tokenized) Preview(ctx context.Context, n int) ([]PreviewRow, error) {
 func (t *Tokenized) PreviewExamples(ctx context.Context, examples []int) ([]PreviewRow, error) {
 	var shown []int
 	for _, example := range examples {
-		shown = append(shown, t.Index.Outline(example))
+		outline := t.Index.Outline(example)
+		if outline < 0 {
+			return nil, fmt.Errorf("the tokenized dataset has no example %d", example)
+		}
+		shown = append(shown, outline)
 	}
 	return t.previewRows(ctx, shown)
 }

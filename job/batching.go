@@ -23,10 +23,15 @@ func (s Batching) TotalSteps(examples int) uint64 {
 		return uint64(s.MaxSteps)
 	}
 
-	seen := uint64(math.Ceil(float64(examples) * s.NumEpochs))
+	seen := s.examplesInEpochs(examples)
 	perStep := uint64(s.Lanes) * uint64(s.MicroBatchSize)
 	remaining := seen - min(seen, s.Fork.Position)
 	return s.Fork.Step + (remaining+perStep-1)/perStep
+}
+
+// examplesInEpochs returns the number of examples in num_epochs epochs of the given length.
+func (s Batching) examplesInEpochs(examples int) uint64 {
+	return uint64(math.Ceil(float64(examples) * s.NumEpochs))
 }
 
 // LanesAdvice tells the user how to get the given number of lanes at about the same batch size, for example

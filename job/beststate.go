@@ -34,8 +34,7 @@ func (s Spec) IsJudgedByLoss() bool {
 // CountsForBest reports whether the state after a step is a candidate for the best checkpoint. The candidates
 // are the multiples of eval_steps, and the last step. steps is the job's total number of steps.
 func (s Spec) CountsForBest(step, steps uint64) bool {
-	isOfParent := s.IsFork() && step <= s.Fork.Step
-	if isOfParent && !s.Fork.InheritsBest {
+	if step < s.Fork.FirstCandidate {
 		return false
 	}
 	return s.TracksBest() && (step%uint64(s.EvalSteps) == 0 || step == steps)

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"carillon/job/rng"
 )
 
 // Fork says where a job continues the training of another, its parent. It is part of the job's identity. The zero value means that
@@ -15,21 +17,41 @@ type Fork struct {
 
 	// Position is the number of examples that count as drawn after Step. It is 0 if the fork has other training data.
 	Position uint64 `json:"position"`
+	// DataSince is the step after which the training data has last changed, in this fork or an earlier one, or 0.
+	DataSince uint64 `json:"data_since,omitempty"`
 	// Warmup is the number of warmup steps. It is the parent's, unless the fork has other settings for the warmup.
 	Warmup uint64 `json:"warmup"`
 
 	// SameValidation says that the validation losses of both jobs can be compared.
 	SameValidation bool `json:"same_validation,omitempty"`
-	// InheritsBest says that the parent's checkpoints up to Step remain candidates for the best one.
-	InheritsBest bool `json:"inherits_best,omitempty"`
+	// FirstCandidate is the earliest step that can become the best checkpoint. It is Step+1 if no ancestor's evaluations count.
+	FirstCandidate uint64 `json:"first_candidate,omitempty"`
+}
+
+// InheritsBest reports whether some of the parent's checkpoints remain candidates for the best one.
+func (f Fork) InheritsBest() bool { return f.FirstCandidate <= f.Step }
+
+// SeedOfOrder returns the seed of the order of examples. It changes with the training data, because a dataset that stays would
+// otherwise begin again with the very examples that the parent has trained on.
+func (f Fork) SeedOfOrder(seed uint64) uint64 {
+	if f.DataSince == 0 {
+		return seed
+	}
+
+	key := rng.NewKey(seed, rng.ForForks, f.DataSince)
+	return uint64(key.Uint32(0))<<32 | uint64(key.Uint32(1))
 }
 
 // IsFork reports whether the job starts from a checkpoint of another.
 func (s Batching) IsFork() bool { return s.Fork.Step > 0 }
 
-// PositionAfter returns the number of examples that the job has drawn after a step.
-func (s Batching) PositionAfter(step uint64) uint64 {
-	return s.Fork.PositionAfter(step, uint64(s.Lanes)*uint64(s.MicroBatchSize))
+// PositionAfter returns the number of examples that the job has drawn after a step. An epoch has the given number of examples.
+func (s Batching) PositionAfter(step uint64, examples int) uint64 {
+	position := s.Fork.PositionAfter(step, uint64(s.Lanes)*uint64(s.MicroBatchSize))
+	if s.MaxSteps > 0 {
+		return position
+	}
+	return min(position, s.examplesInEpochs(examples)) // The last batch may be short.
 }
 
 // PositionAfter returns the number of examples that are drawn after a step, if each step since the fork has drawn batchSize. For an

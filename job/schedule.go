@@ -11,8 +11,8 @@ import (
 type Schedule struct {
 	Name string
 
-	HasMinimum bool // whether it takes min_lr_ratio
-	HasStable  bool // whether it keeps the peak until the last num_decay_steps steps, and takes decay_type
+	HasMinimum     bool // whether it takes min_lr_ratio
+	HasStablePhase bool // whether it keeps the peak until the last num_decay_steps steps, and takes decay_type
 
 	// decay returns the fraction of the peak after some of the steps of the decay. It is nil if decay_type chooses it.
 	decay func(done, steps float64) float64
@@ -24,7 +24,7 @@ var Schedules = []Schedule{
 	{Name: "cosine", decay: cosineDecay},
 	{Name: "constant", decay: func(_, _ float64) float64 { return 1 }},
 	{Name: "cosine_with_min_lr", HasMinimum: true, decay: cosineDecay},
-	{Name: "warmup_stable_decay", HasMinimum: true, HasStable: true},
+	{Name: "warmup_stable_decay", HasMinimum: true, HasStablePhase: true},
 }
 
 // DecayTypes are the values of decay_type.
@@ -76,19 +76,19 @@ func (s Spec) LearningRateAt(step, total uint64) float64 {
 
 	decay := schedule.decay
 	decayFrom := warmup
-	if schedule.HasStable {
+	if schedule.HasStablePhase {
 		decay = DecayTypes[s.DecayType]
 		decayFrom = end - float64(s.NumDecaySteps)
 	}
 
 	switch {
-	case t < warmup && schedule.HasStable: // In transformers, only this warmup starts at the minimum.
+	case t < warmup && schedule.HasStablePhase: // In transformers, only this warmup starts at the minimum.
 		return s.LearningRate * aboveMinimum(t/warmup)
 	case t < warmup:
 		return s.LearningRate * (t / warmup)
 	case t < decayFrom:
 		return s.LearningRate
-	case t >= end && schedule.HasStable:
+	case t >= end && schedule.HasStablePhase:
 		return s.LearningRate * s.MinLRRatio
 	}
 	return s.LearningRate * aboveMinimum(max(0, decay(t-decayFrom, end-decayFrom)))

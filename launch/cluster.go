@@ -75,8 +75,7 @@ func (c Cluster) train(ctx context.Context, t *training) error {
 	collected, err := mon.followAndCollect(ctx)
 	t.inCluster = !mon.status.State.HasEnded()
 	if mon.status.State == job.Failed {
-		// The curve may explain the failure, and a fork continues it.
-		_ = mon.saveMetrics(context.WithoutCancel(ctx), collected)
+		mon.saveMetricsOfFailure(ctx, mon.saveMetrics, collected)
 	}
 	if err != nil {
 		return err

@@ -1,11 +1,12 @@
 package launch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
-	"strings"
 	"sync"
 
 	"carillon/checkpoint"
@@ -31,6 +32,21 @@ type inheritance struct {
 
 // needsParent reports whether the job is a fork that lacks its first checkpoint. Call it after findStartingPoint.
 func (t *training) needsParent() bool { return t.resumedStep < t.spec.Fork.Step }
+
+// checkSparesParent returns an error if the job is a fork that would write into its parent's directory.
+func (t *training) checkSparesParent() error {
+	if !t.spec.IsFork() {
+		return nil
+	}
+
+	dir, _ := job.SplitForkPoint(t.spec.ForkFrom)
+	parent, parentErr := os.Stat(dir)
+	own, ownErr := os.Stat(t.run.Dir)
+	if parentErr == nil && ownErr == nil && os.SameFile(parent, own) {
+		return job.BadInput(fmt.Errorf("output_dir: %s is the run that is forked, which stays as it is; choose a new directory", dir))
+	}
+	return nil
+}
 
 // findInheritance looks for the checkpoints that a fork copies.
 func (t *training) findInheritance(ctx context.Context) (in inheritance, err error) {
@@ -61,6 +77,9 @@ func (t *training) findInheritance(ctx context.Context) (in inheritance, err err
 			fork.Step, dir, start.Digest, fork.Digest)
 	case !slices.EqualFunc(start.Params, t.plan.Trainables(), isSameParam):
 		return in, errors.New("a fork cannot change the shapes of the trainable parameters; to start from the run's result, set init_from")
+	case fork.InheritsBest() && start.BestSoFar != nil && t.spec.StopsEarly(start.BestSoFar.Since):
+		return in, fmt.Errorf("early stopping would end the fork at once, because %d evaluations up to step %d have not improved: "+
+			"raise early_stopping_patience, or fork from the best step, %d", start.BestSoFar.Since, fork.Step, start.BestSoFar.Best.Step)
 	}
 
 	for _, step := range t.inheritedCandidates(start) {
@@ -82,11 +101,7 @@ func isSameParam(a, b checkpoint.Param) bool {
 
 // inheritedCandidates returns the steps before the checkpoint start that may become the fork's result.
 func (t *training) inheritedCandidates(start checkpoint.Manifest) (steps []uint64) {
-	if !t.spec.Fork.InheritsBest {
-		return nil
-	}
-
-	for step := uint64(1); step < start.Step; step++ {
+	for step := max(1, t.spec.Fork.FirstCandidate); step < start.Step; step++ {
 		hasLowestLoss := start.BestSoFar != nil && step == start.BestSoFar.Best.Step
 		isScoredLater := t.spec.ChoosesByScore() && step%uint64(t.spec.EvalSteps) == 0
 		if hasLowestLoss || isScoredLater {
@@ -100,6 +115,12 @@ func (t *training) inheritedCandidates(start checkpoint.Manifest) (steps []uint6
 func (t *training) inherit(ctx context.Context, in inheritance) error {
 	if err := t.inheritMetrics(in.parent); err != nil {
 		return err
+	}
+
+	// A device keeps the parent's precision and gradient checkpointing, unless the fork sets others.
+	changesDevice := func(c recipe.Change) bool { return c.Key == "bf16" || c.Key == "gradient_checkpointing" }
+	if !slices.ContainsFunc(recipe.Changes(in.parent.Spec, t.spec), changesDevice) {
+		t.deviceSettings = cmp.Or(t.deviceSettings, in.checkpoints[len(in.checkpoints)-1].DeviceSettings)
 	}
 
 	var total, done int64
@@ -120,7 +141,7 @@ func (t *training) inherit(ctx context.Context, in inheritance) error {
 		if m.Step <= t.resumedStep {
 			continue // An earlier attempt has copied it.
 		}
-		if err := checkpoint.Copy(ctx, source, t.asOwn(m), t.store, t.run.Job); err != nil {
+		if err := checkpoint.Copy(ctx, source, t.manifestForFork(m), t.store, t.run.Job); err != nil {
 			return fmt.Errorf("copy the checkpoint of step %d from %s: %w", m.Step, in.parent.Dir, err)
 		}
 	}
@@ -130,15 +151,15 @@ func (t *training) inherit(ctx context.Context, in inheritance) error {
 	return t.run.Save()
 }
 
-// asOwn returns the manifest of a parent's checkpoint as the fork would have written it.
-func (t *training) asOwn(m checkpoint.Manifest) checkpoint.Manifest {
+// manifestForFork returns the manifest of a parent's checkpoint as the fork would have written it.
+func (t *training) manifestForFork(m checkpoint.Manifest) checkpoint.Manifest {
 	m.Identity = t.run.Identity
 	m.DataHash = t.run.DataSHA256
 	m.Spec = t.spec.Encode()
 	m.DeviceSettings = t.deviceSettings
 
 	fork := t.spec.Fork
-	if !fork.InheritsBest {
+	if !fork.InheritsBest() {
 		m.BestSoFar = nil
 	}
 	if !fork.SameValidation {
@@ -179,105 +200,4 @@ func (t *training) inheritMetrics(parent *lineage.Parent) error {
 		}
 	}
 	return writeMetrics(t.run.Path(run.MetricsFile), curve)
-}
-
-// ForkableError is the error of a job that can go on as a fork. The message ends with that advice.
-type ForkableError struct {
-	Err  error
-	Run  *run.Run // the run to fork
-	Step uint64   // its newest checkpoint; 0 if it has none, and must be trained again instead
-	Set  []string // the fork's changes to the recipe
-}
-
-func (e *ForkableError) Error() string { return e.Err.Error() }
-func (e *ForkableError) Unwrap() error { return e.Err }
-
-// withForkAdvice turns the refusal to resume from the checkpoint m into a *ForkableError, if a fork may have the plan's settings.
-// Otherwise it says how to change them back.
-func (t *training) withForkAdvice(refusal error, m checkpoint.Manifest, saved job.Spec) error {
-	changes := recipe.Changes(saved, t.spec)
-	earlier, err := run.Open(t.run.Dir)
-	if err != nil || earlier.Identity != m.Identity || recipe.CheckFork(changes) != nil {
-		return fmt.Errorf("%w; change the recipe back, or choose another %s", refusal, t.locationKey())
-	}
-
-	if t.spec.TotalSteps(earlier.Lineage.EpochRows) <= m.Step {
-		return fmt.Errorf("%w; with these settings, no step follows step %d: fork the run from an earlier step, or with more steps",
-			refusal, m.Step)
-	}
-
-	e := &ForkableError{Err: fmt.Errorf("%w; to continue with these settings, fork the run", refusal), Run: earlier, Step: m.Step}
-	for _, c := range changes {
-		e.Set = append(e.Set, c.Key+"="+c.To)
-	}
-	if !recipe.WatchesAlike(saved, t.spec) {
-		e.Set = append(e.Set, "watch="+t.spec.Watch, fmt.Sprint("watch_tokens=", t.spec.WatchTokens))
-	}
-	return e
-}
-
-// withSkipAdvice turns the error about a gradient that is not finite into a *ForkableError, which names the records and the steps to
-// skip. It returns other errors unchanged.
-func (t *training) withSkipAdvice(ctx context.Context, err error) error {
-	notFinite, ok := train.ParseNotFinite(err)
-	if !ok {
-		return err
-	}
-
-	if m, err := newestManifest(ctx, t.store, t.run.Job); err == nil {
-		t.run.Steps = m.Step
-		t.recordCheckpoint(ctx)
-	}
-
-	skipped := append(slices.Clone(t.spec.SkipSteps), notFinite.Step)
-	cause := "the training may have diverged: try a lower learning_rate from an earlier step. To skip only this step"
-
-	if notFinite.Examples != nil {
-		records, readErr := t.recordsOf(ctx, notFinite.Examples)
-		if readErr != nil {
-			return fmt.Errorf("%w; their records cannot be looked up: %w", err, readErr)
-		}
-
-		skipped = append(skipped, t.plan.StepsWith(notFinite.Examples, notFinite.Step)...)
-		cause = fmt.Sprintf("it comes from %s. To skip every step that trains on that", summarizeRecords(records))
-	}
-
-	advice := "fork the run"
-	if t.run.Steps == 0 {
-		advice = "train again"
-	}
-
-	slices.Sort(skipped)
-	return &ForkableError{
-		Err: fmt.Errorf("step %d: the %w in two attempts, and the devices pass their test; %s, %s",
-			notFinite.Step, notFinite.Unwrap(), cause, advice),
-		Run:  t.run,
-		Step: t.run.Steps,
-		Set:  []string{"skip_steps=" + string(job.Canonical(slices.Compact(skipped)))},
-	}
-}
-
-// recordsOf returns the file and line of the records in some examples of the shard.
-func (t *training) recordsOf(ctx context.Context, examples []int) ([]string, error) {
-	if err := t.readSource(ctx); err != nil {
-		return nil, err
-	}
-	if err := t.plan.LoadData(ctx, t.env); err != nil {
-		return nil, err
-	}
-	return t.plan.Records(ctx, examples)
-}
-
-func summarizeRecords(records []string) string {
-	const maxShown = 16
-
-	if len(records) == 1 {
-		return "the record " + records[0]
-	}
-
-	text := "among the records " + strings.Join(records[:min(maxShown, len(records))], ", ")
-	if more := len(records) - maxShown; more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return text
 }

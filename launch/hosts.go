@@ -231,8 +231,7 @@ func (h Hosts) run(ctx context.Context, mon *monitor, cluster *ssh.Cluster) erro
 		cluster.AwaitReplacement()
 		return err
 	case mon.status.State == job.Failed:
-		// The curve may explain the failure, and a fork continues it.
-		_ = mon.saveMetricsWithHistory(context.WithoutCancel(ctx), collected)
+		mon.saveMetricsOfFailure(ctx, mon.saveMetricsWithHistory, collected)
 		return err
 	case err != nil:
 		return err

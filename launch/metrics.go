@@ -198,3 +198,10 @@ func mergeLines(a, b []train.Metrics) []train.Metrics {
 	slices.SortStableFunc(all, func(x, y train.Metrics) int { return cmp.Compare(x.Step, y.Step) })
 	return slices.CompactFunc(all, func(x, y train.Metrics) bool { return x.Step == y.Step })
 }
+
+// saveMetricsOfFailure saves the metrics of a failed job, because its curve may explain the failure, and a fork continues it.
+func (mon *monitor) saveMetricsOfFailure(ctx context.Context, save func(context.Context, []train.Metrics) error, known []train.Metrics) {
+	if err := save(context.WithoutCancel(ctx), known); err != nil {
+		mon.warn("the job's metrics are not saved: " + err.Error())
+	}
+}

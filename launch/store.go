@@ -152,6 +152,9 @@ func newestManifest(ctx context.Context, store objstore.Store, id job.ID) (check
 // step to start from, and writes the run's first files. It rejects a store that cannot keep checkpoints, or that holds
 // a different job under the same name.
 func (t *training) beginWithStore(ctx context.Context) (err error) {
+	if err := t.checkSparesParent(); err != nil {
+		return err
+	}
 	if t.storeAddr, err = t.runner().store(ctx, t.spec); err != nil {
 		return err
 	}

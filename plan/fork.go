@@ -47,14 +47,18 @@ func (p *Plan) placeFork(ctx context.Context, env run.Env) error {
 
 	before := p.parent.Spec
 	theirs := p.parent.Lineage
-	fork := job.Fork{Step: p.parent.Step, Digest: digest}
+	fork := job.Fork{Step: p.parent.Step, Digest: digest, DataSince: p.parent.Step, FirstCandidate: p.parent.Step + 1}
 
 	hasSameData := own.TrainSHA256 == theirs.TrainSHA256 && own.EpochRows == theirs.EpochRows
 	if hasSameData {
-		fork.Position = before.PositionAfter(fork.Step)
+		fork.Position = before.PositionAfter(fork.Step, theirs.EpochRows)
+		fork.DataSince = before.Fork.DataSince
 	}
+
 	fork.SameValidation = p.hasSameValidation(own, changes)
-	fork.InheritsBest = fork.SameValidation && choosesBestAlike(before, p.Spec)
+	if fork.SameValidation && choosesBestAlike(before, p.Spec) {
+		fork.FirstCandidate = before.Fork.FirstCandidate
+	}
 
 	// The number of steps follows from the position, and a new warmup from the number of steps.
 	p.Spec.Fork = fork
@@ -67,12 +71,6 @@ func (p *Plan) placeFork(ctx context.Context, env run.Env) error {
 	p.facts.Parent.Fork = fork
 	if err := p.checkForkSteps(); err != nil {
 		return err
-	}
-
-	// A device keeps the parent's precision and gradient checkpointing, unless the fork sets others.
-	changesDevice := func(c recipe.Change) bool { return c.Key == "bf16" || c.Key == "gradient_checkpointing" }
-	if !slices.ContainsFunc(changes, changesDevice) {
-		p.DeviceSettings = p.parent.Origin.DeviceSettings
 	}
 
 	record := run.Fork{Parent: p.parent.Dir, Step: fork.Step, Changes: changes, OtherData: !hasSameData}
@@ -114,7 +112,7 @@ func (p *Plan) hasSameValidation(own run.Lineage, changes []recipe.Change) bool 
 
 	hasSameTokens := own.ValidationSHA256 == theirs.ValidationSHA256 && own.ValidationTokens == theirs.ValidationTokens
 	hasOtherNegatives := p.Spec.TaskType.Output() == tasks.Vector && before.BatchSize != p.Spec.BatchSize
-	return hasSameTokens && !hasOtherNegatives && recipe.KeepValidationLoss(changes)
+	return hasSameTokens && !hasOtherNegatives && recipe.KeepsValidationLoss(changes)
 }
 
 // choosesBestAlike reports whether a parent has kept the checkpoints that its fork needs to choose the best one.
@@ -156,7 +154,7 @@ func (p *Plan) noteFork(f run.Fork) {
 
 	data := "the examples continue in their order"
 	if f.OtherData {
-		data = "the first epoch on the new data begins"
+		data = "a first epoch on the new data begins, in a new order"
 	}
 
 	p.notes = append(p.notes,
@@ -168,8 +166,8 @@ func (p *Plan) noteFork(f run.Fork) {
 	switch {
 	case !s.Fork.SameValidation && p.Report().Validation > 0:
 		p.notes = append(p.notes, "the parent's validation losses cannot be compared with the fork's, so only the fork's count")
-	case !s.Fork.InheritsBest && s.TracksBest():
-		p.notes = append(p.notes, "the best checkpoint is chosen among the fork's own, because the parent has kept others")
+	case !s.Fork.InheritsBest() && s.TracksBest():
+		p.notes = append(p.notes, "only the fork's own checkpoints can become the best one, because the parent has not kept its candidates")
 	}
 }
 

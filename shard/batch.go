@@ -46,7 +46,7 @@ type Batch struct {
 }
 
 // Batch fills b with the micro-batch of a lane at a step. Both are counted from 0. With n = Lanes*MicroBatch, a
-// step takes the examples at the positions [step*n, (step+1)*n) of the job's sequence of examples. They are sorted
+// step takes the next n positions of the job's sequence of examples, from p.Fork.PositionAfter(step, n). They are sorted
 // by length, with ties broken by position. Lane 0 gets the longest examples, and empty rows come last. With
 // p.PackedLengths, each lane instead gets examples with about the same number of tokens, in one row, and lane 0 the most. b.Real
 // then counts these examples, and may exceed b.Rows.

@@ -41,12 +41,9 @@ func (x Index) Outline(example int) int { return slices.Index(x.places, example)
 
 // StepsWith returns the steps from first to last, counted from 1, that draw one of the examples.
 func (x Index) StepsWith(p Sampler, examples []int, first, last uint64) (steps []uint64) {
-	size := uint64(p.Lanes) * uint64(p.MicroBatch)
-	end := x.set.endPosition(p)
-
 	for step := first; step <= last; step++ {
-		from := p.Fork.PositionAfter(step-1, size)
-		for position := from; position < min(from+size, end); position++ {
+		from, n := x.set.positionsOf(p, step-1)
+		for position := from; position < from+n; position++ {
 			if slices.Contains(examples, x.set.example(p, position)) {
 				steps = append(steps, step)
 				break

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/job"
 	"carillon/job/tasks"
 )
 
@@ -49,6 +50,28 @@ func TestPoolsHaveTheirSharesInEveryStretch(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestAForkWithOtherDataDoesNotRepeatItsParentsOrder(t *testing.T) {
+	s, err := parse(pooled(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	orderOf := func(fork job.Fork) (examples []int) {
+		for position := range uint64(55) {
+			examples = append(examples, s.example(Sampler{Seed: 1, Fork: fork}, position))
+		}
+		return examples
+	}
+
+	parent := orderOf(job.Fork{})
+	if !slices.Equal(orderOf(job.Fork{Step: 3}), parent) {
+		t.Error("a fork with the same data has another order")
+	}
+	if slices.Equal(orderOf(job.Fork{Step: 3, DataSince: 3}), parent) {
+		t.Error("a fork with other data has its parent's order")
 	}
 }
 

@@ -79,18 +79,24 @@ func longestFirst(a, b pick) int {
 	return cmp.Or(cmp.Compare(b.tokens, a.tokens), cmp.Compare(a.position, b.position))
 }
 
+// positionsOf returns the positions [first, first+n) that belong to a step, which is counted from 0.
+func (s *Set) positionsOf(p Sampler, step uint64) (first, n uint64) {
+	size := uint64(p.Lanes) * uint64(p.MicroBatch)
+	first = p.Fork.PositionAfter(step, size)
+	end := max(first, s.endPosition(p))
+	return first, min(size, end-first)
+}
+
 // lanePicks returns the examples of a lane at a step. It uses dst's memory.
 func (s *Set) lanePicks(dst []pick, p Sampler, step uint64, lane int) []pick {
-	size := uint64(p.Lanes) * uint64(p.MicroBatch)
-	first := p.Fork.PositionAfter(step, size)
-	remaining := uint64(0)
-	if end := s.endPosition(p); first < end && !slices.Contains(p.SkipSteps, step+1) {
-		remaining = end - first
+	first, n := s.positionsOf(p, step)
+	if slices.Contains(p.SkipSteps, step+1) {
+		n = 0
 	}
 
 	sp := span{
 		first:    first,
-		n:        int(min(size, remaining)),
+		n:        int(n),
 		seed:     p.Seed,
 		balanced: p.Balanced,
 	}

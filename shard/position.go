@@ -55,14 +55,15 @@ func (s *Set) epoch(seed, p uint64) (epoch uint64, example int) {
 
 // example returns the index of the training example at a position in the sequence of all examples that a job draws.
 func (s *Set) example(p Sampler, position uint64) int {
+	seed := p.Fork.SeedOfOrder(p.Seed)
 	if s.mix.pools() > 0 {
-		return s.mix.example(p.Seed, position)
+		return s.mix.example(seed, position)
 	}
 	if p.Balanced {
-		return s.balanced(p.Seed, position)
+		return s.balanced(seed, position)
 	}
 
-	_, example := s.epoch(p.Seed, position)
+	_, example := s.epoch(seed, position)
 	return example
 }
 

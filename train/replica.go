@@ -347,5 +347,6 @@ func (r *replica) leaveDevices() {
 
 // epoch is the number of passes over the data after a number of steps.
 func (r *replica) epoch(steps uint64) float64 {
-	return float64(r.batching.PositionAfter(steps)) / float64(max(1, r.data.EpochLen()))
+	examples := max(1, r.data.EpochLen())
+	return float64(r.batching.PositionAfter(steps, examples)) / float64(examples)
 }

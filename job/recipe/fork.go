@@ -81,7 +81,7 @@ func (k *key) textIn(s job.Spec) string {
 // fixedInFork are the keys that give the trainable parameters their meaning, besides those of a method's section. The seed also
 // decides the initial values, from which a node rebuilds the reference model of DPO and GRPO.
 var fixedInFork = []string{
-	"method", "reinit_weights", "init_from", "init_sha256", "unfrozen_parameters", "task_type", "labels", "pooling", "seed",
+	"method", "reinit_weights", "init_from", "unfrozen_parameters", "task_type", "labels", "pooling", "seed",
 }
 
 // CheckFork returns an error for the first of the changes that a fork must not make.
@@ -107,8 +107,8 @@ var selectsOrPads = []string{
 	"datasets", "test_datasets", "val_set_size", "micro_batch_size", "length_buckets", "sequence_len", "max_target_length",
 }
 
-// KeepValidationLoss reports whether the changes leave a model's loss on the same validation tokens as it is, up to rounding.
-func KeepValidationLoss(changes []Change) bool {
+// KeepsValidationLoss reports whether the changes leave a model's loss on the same validation tokens as it is, up to rounding.
+func KeepsValidationLoss(changes []Change) bool {
 	return !slices.ContainsFunc(changes, func(c Change) bool {
 		return !IsForTraining(c.Key) && !slices.Contains(selectsOrPads, c.Key)
 	})

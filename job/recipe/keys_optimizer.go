@@ -57,13 +57,13 @@ func optimizerKeys() []key {
 			name:   "decay_type",
 			doc:    "cosine",
 			reason: asInTransformers,
-			derive: func(r *resolver) any { return when(r.schedule().HasStable, "cosine") },
+			derive: func(r *resolver) any { return when(r.schedule().HasStablePhase, "cosine") },
 			// A saved recipe that spelled it out could not be given another schedule without removing it.
 			unsaved:  true,
 			optional: true,
 			choices:  &choices{supported: slices.Sorted(maps.Keys(job.DecayTypes))},
 			check: func(r *resolver) string {
-				return r.needsSchedule(r.spec.DecayType != "", func(s job.Schedule) bool { return s.HasStable })
+				return r.needsSchedule(r.spec.DecayType != "", func(s job.Schedule) bool { return s.HasStablePhase })
 			},
 			remote: anyValue,
 		},
@@ -141,7 +141,7 @@ func (r *resolver) needsSchedule(isSet bool, takesKey func(job.Schedule) bool) s
 }
 
 func checkMinLRRatio(r *resolver) string {
-	if s := r.schedule(); s.HasMinimum && !s.HasStable && r.spec.MinLRRatio == 0 {
+	if s := r.schedule(); s.HasMinimum && !s.HasStablePhase && r.spec.MinLRRatio == 0 {
 		return "missing; lr_scheduler " + s.Name + " needs the fraction of learning_rate at which it ends, such as 0.1"
 	}
 	return r.needsSchedule(r.spec.MinLRRatio > 0, func(s job.Schedule) bool { return s.HasMinimum })
@@ -151,8 +151,8 @@ func checkDecaySteps(r *resolver) string {
 	s := r.spec
 
 	switch {
-	case !r.schedule().HasStable:
-		return r.needsSchedule(s.NumDecaySteps > 0, func(s job.Schedule) bool { return s.HasStable })
+	case !r.schedule().HasStablePhase:
+		return r.needsSchedule(s.NumDecaySteps > 0, func(s job.Schedule) bool { return s.HasStablePhase })
 	case s.NumDecaySteps == 0:
 		return "missing; lr_scheduler " + s.LRScheduler + " needs the number of steps in which the learning rate falls at the end"
 	}

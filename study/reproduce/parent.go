@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	"carillon"
 	"carillon/job"
@@ -18,13 +19,18 @@ func (x *reproduction) reproduceParent(ctx context.Context) error {
 	}
 
 	dir, _ := job.SplitForkPoint(x.spec.ForkFrom)
-	if x.result.Last <= fork.Step || x.From > 0 {
+	if x.result.Last < fork.Step || x.From > 0 {
 		return job.BadInput(fmt.Errorf("the steps up to %d were trained before the fork; to check some of them, reproduce %s",
 			fork.Step, dir))
 	}
 
 	// The failures are injected into the run's own steps, and the ancestors may have other datasets.
 	o := Options{Runner: x.Runner, Nodes: x.Nodes, Out: filepath.Join(x.Out, "parent"), Steps: fork.Step, Store: x.Store}
+	for _, change := range x.Changes {
+		if key, _, _ := strings.Cut(change, "="); !strings.Contains(key, "datasets") {
+			o.Changes = append(o.Changes, change)
+		}
+	}
 	if local, ok := o.Runner.(carillon.Local); ok {
 		local.Drills = nil
 		o.Runner = local

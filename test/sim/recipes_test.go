@@ -164,7 +164,7 @@ func (r *toyJob) submission(name job.ID, otherKeys string) wire.JobInfo {
 	spec := parsed.Spec()
 	if r.parent != nil {
 		from := r.parent.last
-		spec.Fork = job.Fork{Step: from.Step, Digest: from.Digest, Position: 8 * from.Step}
+		spec.Fork = job.Fork{Step: from.Step, Digest: from.Digest, Position: 8 * from.Step, FirstCandidate: from.Step + 1}
 	}
 
 	var base [32]byte

@@ -47,7 +47,8 @@ func TestAForkWithoutChangesHasTheBitsOfItsParent(t *testing.T) {
 	}) {
 		t.Run(strings.Join(set, " "), func(t *testing.T) {
 			parent, want := newRun(t, spec(t, append(set, "save_total_limit=0")...), 1, "").runToEnd(t)
-			if parent.BestStep >= 8 {
+			inheritsBest := 0 < parent.BestStep && parent.BestStep < 8
+			if slices.Contains(set, "load_best_model_at_end=true") && !inheritsBest {
 				t.Fatalf("the best step is %d, so the fork has nothing to inherit", parent.BestStep)
 			}
 			forkOf(t, parent, 8, 2, "").checkBits(t, want)
@@ -97,6 +98,71 @@ func TestAChainOfForksHasOneHash(t *testing.T) {
 	got, err := reproduce.Run(testtool.Context(t), env, last.Dir, reproduce.Options{Out: t.TempDir()})
 	if err != nil || !got.Equal || got.Compared != 28 || got.AdapterSHA256 != want.adapter {
 		t.Errorf("%+v, %v", got, err)
+	}
+}
+
+func TestALongerForkDrawsTheExamplesThatTheLastBatchLacked(t *testing.T) {
+	t.Parallel()
+
+	parent, _ := newRun(t, spec(t, "val_set_size=0", "eval_steps=0", "num_epochs=1", "lanes=7", "micro_batch_size=2"), 1, "").runToEnd(t)
+	fork, _ := forkOf(t, parent, 5, 1, "", "num_epochs=1.3").runToEnd(t)
+
+	// 18 of the 78 examples are left, and a batch has 14.
+	if fork.Steps != 7 {
+		t.Errorf("the fork ends with step %d; want 7", fork.Steps)
+	}
+}
+
+// Two forks begin at one step if the first step of a fork must be skipped.
+func TestTwoForksAtOneStepAreReproduced(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+
+	first, _ := newRun(t, spec(t, "save_total_limit=0"), 1, "").runToEnd(t)
+	second, _ := forkOf(t, first, 8, 1, "", "learning_rate=3e-3").runToEnd(t)
+	last, want := forkOf(t, second, 8, 1, "", "skip_steps=[9]").runToEnd(t)
+
+	env := carillon.Env{Backend: backend.Go, Offline: true}
+	got, err := reproduce.Run(testtool.Context(t), env, last.Dir, reproduce.Options{Out: t.TempDir()})
+	if err != nil || !got.Equal || got.AdapterSHA256 != want.adapter {
+		t.Errorf("%+v, %v", got, err)
+	}
+}
+
+func TestAForkNeedsOnlyTheCandidatesOfItsValidationSet(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+
+	s := spec(t, "save_total_limit=0", "eval_steps=4", "load_best_model_at_end=true", "metric_for_best_model=rougeL")
+	first, _ := newRun(t, s, 1, "").runToEnd(t)
+	second, _ := forkOf(t, first, 8, 1, "", "val_set_size=9", "max_steps=20").runToEnd(t)
+	last, _ := forkOf(t, second, 16, 1, "", "learning_rate=3e-3").runToEnd(t)
+
+	var scored []uint64
+	for _, state := range last.Choice.States {
+		scored = append(scored, state.Step)
+	}
+	if !slices.Equal(scored, []uint64{12, 16, 20}) {
+		t.Errorf("the steps %v are scored; want those since the validation set has changed", scored)
+	}
+}
+
+func TestAForkThatCannotWorkIsRefused(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+
+	s := spec(t, "method=full", "learning_rate=1", "lr_scheduler=constant", "warmup_steps=11", "max_steps=30", "eval_steps=2",
+		"load_best_model_at_end=true", "early_stopping_patience=1")
+	parent, _ := newRun(t, s, 1, "").runToEnd(t)
+
+	for change, want := range map[string]string{
+		"learning_rate=1e-3":       "raise early_stopping_patience",
+		"output_dir=" + parent.Dir: "is the run that is forked",
+	} {
+		_, err := forkOf(t, parent, parent.Steps, 1, "", change).train(testtool.Context(t))
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v; want %q", change, err, want)
+		}
 	}
 }
 
@@ -157,7 +223,7 @@ func TestAPoisonedRecordIsNamedAndSkipped(t *testing.T) {
 		_, err := r.train(testtool.Context(t))
 
 		got, ok := errors.AsType[*carillon.ForkableError](err)
-		if !ok || !errors.Is(err, carillon.ErrNotFinite) || !strings.Contains(err.Error(), "the record data.jsonl:17.") {
+		if !ok || !errors.Is(err, carillon.ErrNotFinite) || !strings.Contains(err.Error(), "the record data.jsonl:17 causes") {
 			t.Fatalf("%T: %v", runner, err)
 		}
 

@@ -87,7 +87,8 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 
 	repeatsRun := run.Is(arg) && !f.resume
 	if repeatsRun && !changed("out") && !changed("dry-run") {
-		return nil, usage(cmd, "%s is a run: --resume continues it, --fork changes it, and --out DIR trains its recipe again", arg)
+		return nil, usage(cmd,
+			"%s is a run: --resume continues it, --fork continues it as a new run, and --out DIR trains its recipe again", arg)
 	}
 	if repeatsRun && !changed("store") {
 		// The copied recipe may name a store, which already holds the earlier run's checkpoints. Clear that key, so
