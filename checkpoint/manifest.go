@@ -90,13 +90,16 @@ func NewEval(step uint64, datasets, watched []allreduce.Counters) Eval {
 	return e
 }
 
-// Loss returns the validation loss, or nil if only watched files were evaluated.
+// Loss returns the validation loss, or nil if it is not finite, or if only watched files were evaluated.
 func (e Eval) Loss() *float64 {
-	if e.Counters == (allreduce.Counters{}) {
+	if !e.HasValidation() || e.Counters[allreduce.BadLoss] > 0 {
 		return nil
 	}
 	return new(e.Counters.MeanLoss())
 }
+
+// HasValidation reports whether a validation set was evaluated, and not only watched files.
+func (e Eval) HasValidation() bool { return e.Counters != allreduce.Counters{} }
 
 // Chunk describes a chunk of a state.
 type Chunk struct {

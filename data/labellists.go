@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"maps"
 	"slices"
@@ -37,7 +36,7 @@ func prepareLabelLists(ctx context.Context, c *Corpus, settings taskSettings, fa
 
 	for _, label := range sortedLabels(found) {
 		if !slices.Contains(facts.Labels, label) {
-			return fmt.Errorf("labels: %s; expected %q too, a label of %s", quoteNames(facts.Labels), label, found[label])
+			return &UnlistedLabelError{Listed: facts.Labels, Label: label, Where: "a label of " + found[label]}
 		}
 	}
 	if len(facts.Labels) < 2 {

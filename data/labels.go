@@ -194,3 +194,14 @@ func (r Report) labelsLine(total int) reportLine {
 	}
 	return reportLine{name: "labels", text: strings.Join(parts, ", ")}
 }
+
+// UnlistedLabelError says that the data has a label which the recipe's labels lack.
+type UnlistedLabelError struct {
+	Listed []string
+	Label  string
+	Where  string // the examples that have it
+}
+
+func (e *UnlistedLabelError) Error() string {
+	return fmt.Sprintf("labels: %s; expected %q too, %s", quoteNames(e.Listed), e.Label, e.Where)
+}

@@ -63,8 +63,8 @@ func prepareClasses(_ context.Context, c *Corpus, settings taskSettings, facts *
 	}
 	for _, label := range sortedLabels(counts) {
 		if !slices.Contains(facts.Labels, label) {
-			return fmt.Errorf("labels: %s; expected %q too, the label of %s",
-				quoteNames(facts.Labels), label, plural(counts[label], "training example"))
+			where := "the label of " + plural(counts[label], "training example")
+			return &UnlistedLabelError{Listed: facts.Labels, Label: label, Where: where}
 		}
 	}
 	if len(facts.Labels) < 2 {

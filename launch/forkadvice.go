@@ -26,15 +26,16 @@ func (e *ForkableError) Error() string { return e.Err.Error() }
 func (e *ForkableError) Unwrap() error { return e.Err }
 
 // withForkAdvice turns the refusal to resume from the checkpoint m into a *ForkableError, if a fork may have the plan's settings.
-// Otherwise it says how to change them back.
-func (t *training) withForkAdvice(refusal error, m checkpoint.Manifest, saved job.Spec) error {
+// Otherwise it says how to change them back. otherFiles are the changes of datasets' paths.
+func (t *training) withForkAdvice(refusal error, m checkpoint.Manifest, saved job.Spec, otherFiles []string) error {
 	changes := recipe.Changes(saved, t.spec)
 	earlier, err := run.Open(t.run.Dir)
 	if err != nil || earlier.Identity != m.Identity || recipe.CheckFork(changes) != nil {
 		return fmt.Errorf("%w; change the recipe back, or choose another %s", refusal, t.locationKey())
 	}
 
-	if t.spec.TotalSteps(earlier.Lineage.EpochRows) <= m.Step {
+	beginsEpochs := otherFiles != nil && t.spec.MaxSteps == 0
+	if t.spec.TotalSteps(earlier.Lineage.EpochRows) <= m.Step && !beginsEpochs {
 		return fmt.Errorf("%w; with these settings, no step follows step %d: fork the run from an earlier step, or with more steps",
 			refusal, m.Step)
 	}
@@ -43,6 +44,7 @@ func (t *training) withForkAdvice(refusal error, m checkpoint.Manifest, saved jo
 	for _, c := range changes {
 		e.Set = append(e.Set, c.Key+"="+c.To)
 	}
+	e.Set = append(e.Set, otherFiles...)
 	if !recipe.WatchesAlike(saved, t.spec) {
 		e.Set = append(e.Set, "watch="+t.spec.Watch, fmt.Sprint("watch_tokens=", t.spec.WatchTokens))
 	}

@@ -1,12 +1,15 @@
 package launch
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
 
 	"carillon/checkpoint"
+	"carillon/job"
 	"carillon/job/recipe"
+	"carillon/run"
 )
 
 // ErrNameInUse is in the chain of the error if the store has a checkpoint with a new job's name, but other settings
@@ -38,14 +41,19 @@ func (t *training) hasCheckpointError(m checkpoint.Manifest) error {
 }
 
 // checkSameJob returns an error if a checkpoint belongs to a different job than the one being resumed.
-func (t *training) checkSameJob(m checkpoint.Manifest) error {
+func (t *training) checkSameJob(ctx context.Context, m checkpoint.Manifest) error {
 	saved, err := recipe.DecodeSpec(m.Spec)
 	if err != nil {
 		return err
 	}
 
-	if diff := recipe.Differences(t.spec, saved); len(diff) > 0 {
-		return t.withForkAdvice(fmt.Errorf("%s holds another job: %s", t.location(), summarize(diff)), m, saved)
+	diff := recipe.Differences(t.spec, saved)
+	otherFiles := t.otherFiles(ctx, m)
+	if otherFiles != nil {
+		diff = append(diff, "it has other examples than those in "+strings.Join(otherFiles, " and "))
+	}
+	if len(diff) > 0 {
+		return t.withForkAdvice(fmt.Errorf("%s holds another job: %s", t.location(), summarize(diff)), m, saved, otherFiles)
 	}
 
 	if want := t.run.BaseSHA256; m.BaseHash != want {
@@ -57,6 +65,41 @@ func (t *training) checkSameJob(m checkpoint.Manifest) error {
 		return fmt.Errorf("%s: %w; or choose another %s and train from scratch", t.location(), err, t.locationKey())
 	}
 	return nil
+}
+
+// otherFiles returns the paths of datasets that differ from those of the run that saved m, as key=value. It returns nil if the files
+// have only moved, or cannot be read: a resumed job trains on its tokenized dataset.
+func (t *training) otherFiles(ctx context.Context, m checkpoint.Manifest) (changes []string) {
+	earlier, err := run.Open(t.run.Dir)
+	if err != nil || earlier.Identity != m.Identity || earlier.ExamplesSHA256 == "" {
+		return nil
+	}
+	settings, err := earlier.Settings()
+	if err != nil {
+		return nil
+	}
+
+	compare := func(key string, before, now []job.Dataset) {
+		if len(before) != len(now) {
+			return // The lists differ as settings.
+		}
+		for i, d := range now {
+			if !run.IsSameData(before[i].Path, d.Path) {
+				changes = append(changes, fmt.Sprintf("%s.%d.path=%s", key, i, d.Path))
+			}
+		}
+	}
+	compare("datasets", settings.Spec().Datasets, t.spec.Datasets)
+	compare("test_datasets", settings.Spec().TestDatasets, t.spec.TestDatasets)
+	if changes == nil {
+		return nil
+	}
+
+	hashes, err := t.plan.DataHashes(ctx, t.env)
+	if err != nil || hashes.Examples == earlier.ExamplesSHA256 {
+		return nil
+	}
+	return changes
 }
 
 // summarize joins the first few differences between two jobs. One is not enough, because it may be a default that only

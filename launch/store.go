@@ -69,7 +69,7 @@ func CheckResume(ctx context.Context, env run.Env, p *plan.Plan) error {
 	if err != nil {
 		return err
 	}
-	if err := t.checkSameJob(m); err != nil {
+	if err := t.checkSameJob(ctx, m); err != nil {
 		return job.BadInput(err)
 	}
 	return t.checkMaxSteps(m)
@@ -261,7 +261,7 @@ func (t *training) startFromCheckpoint(ctx context.Context, m checkpoint.Manifes
 		return job.BadInput(t.hasCheckpointError(m))
 	}
 
-	if err := t.checkSameJob(m); err != nil {
+	if err := t.checkSameJob(ctx, m); err != nil {
 		return job.BadInput(err)
 	}
 	if err := t.loadStoredData(ctx, m.DataHash); err != nil {

@@ -2,9 +2,11 @@ package plan
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
+	"carillon/data"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
@@ -98,6 +100,14 @@ func (p *Plan) checkSameModel(changes []recipe.Change) error {
 	return nil
 }
 
+// withForkRule adds to the error about a new label that a fork cannot add it.
+func (p *Plan) withForkRule(err error) error {
+	if _, isNewLabel := errors.AsType[*data.UnlistedLabelError](err); p.parent == nil || !isNewLabel {
+		return err
+	}
+	return fmt.Errorf("%w; a fork cannot change the labels: to start a new job from the run's result, %s", err, p.useResultAdvice())
+}
+
 func (p *Plan) useResultAdvice() string {
 	if p.parent.ExportsFullModel() {
 		return "set base_model instead"
@@ -130,8 +140,14 @@ func (p *Plan) checkForkSteps() error {
 
 	switch {
 	case s.Fork.Step < before.Fork.Step:
-		return fmt.Errorf("fork_from: step %d was trained by the run's own parent; expected %d or later, or fork %s",
-			s.Fork.Step, before.Fork.Step, before.ForkFrom)
+		trainer := before.ForkFrom
+		for _, f := range slices.Backward(p.parent.Lineage.Forks) {
+			if f.Step >= s.Fork.Step {
+				trainer = f.Parent
+			}
+		}
+		return fmt.Errorf("fork_from: step %d was trained before the run itself was forked; expected %d or later, or fork %s",
+			s.Fork.Step, before.Fork.Step, trainer)
 	case p.Steps() <= s.Fork.Step:
 		return fmt.Errorf("fork_from: the job has no step after step %d; raise max_steps or num_epochs, which include the parent's",
 			s.Fork.Step)
@@ -152,16 +168,23 @@ func (p *Plan) noteFork(f run.Fork) {
 	before := p.parent.Spec
 	steps := p.Steps()
 
-	data := "the examples continue in their order"
+	order := "the examples continue in their order"
 	if f.OtherData {
-		data = "a first epoch on the new data begins, in a new order"
+		order = "a first epoch on the new data begins, in a new order"
 	}
 
 	p.notes = append(p.notes,
 		fmt.Sprintf("fork of %s after step %d: %s", f.Parent, f.Step, f.Describe()),
-		fmt.Sprintf("%s; the learning rate is %.3g in step %d (%.3g in the step before), and %.3g in the last step, %d", data,
+		fmt.Sprintf("%s; the learning rate is %.3g in step %d (%.3g in the step before), and %.3g in the last step, %d", order,
 			s.LearningRateAt(f.Step, steps), f.Step+1, before.LearningRateAt(f.Step-1, before.TotalSteps(p.parent.Lineage.EpochRows)),
 			s.LearningRateAt(steps-1, steps), steps))
+
+	isStale := func(step uint64) bool { return step > f.Step && s.Skips(step) }
+	if (f.OtherData || s.BatchSize != before.BatchSize) && slices.ContainsFunc(before.SkipSteps, isStale) {
+		past := slices.DeleteFunc(append([]uint64{}, s.SkipSteps...), func(step uint64) bool { return step > f.Step })
+		p.warn(fmt.Sprintf("the fork still skips the parent's skip_steps, although these steps now have other examples; "+
+			"to train on them, set skip_steps=%s", job.Canonical(past)))
+	}
 
 	switch {
 	case !s.Fork.SameValidation && p.Report().Validation > 0:

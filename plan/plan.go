@@ -99,7 +99,7 @@ func (p *Plan) build(ctx context.Context, env run.Env) (*Plan, error) {
 	heldBefore := hostmemory.HeldByGo()
 	for _, stage := range stages {
 		if err := stage(ctx, env); err != nil {
-			return nil, job.BadInput(err)
+			return nil, job.BadInput(p.withForkRule(err))
 		}
 		if err := p.resolve(); err != nil {
 			return nil, err

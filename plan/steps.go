@@ -2,6 +2,7 @@ package plan
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -26,6 +27,14 @@ func (p *Plan) PreviewStep(ctx context.Context, step uint64) ([]data.PreviewRow,
 		return nil, job.BadInput(fmt.Errorf("step %d was trained before the fork; preview %s instead", step, parent))
 	case step == 0 || step > p.Steps():
 		return nil, job.BadInput(fmt.Errorf("the job has no step %d; expected %d to %d", step, first, p.Steps()))
+	}
+
+	hashes, err := p.DataHashes(ctx, run.Env{})
+	if err != nil {
+		return nil, err
+	}
+	if r, err := run.Open(p.Spec.OutputDir); err == nil && r.ExamplesSHA256 != "" && r.ExamplesSHA256 != hashes.Examples {
+		p.warn(fmt.Sprintf("the run %s had other data, so these are not the examples of its step %d", r.Dir, step))
 	}
 
 	sampler := shard.Sampler(p.Spec.SamplerConfig())
@@ -54,14 +63,26 @@ func (p *Plan) StepsWith(examples []int, after uint64) []uint64 {
 	return p.Index().StepsWith(shard.Sampler(p.Spec.SamplerConfig()), examples, after+1, p.Steps())
 }
 
-// checkSkipSteps returns an error if skip_steps has a step that the job lacks.
+// checkSkipSteps returns an error if skip_steps has a step that the job lacks, or all that it has.
 func (p *Plan) checkSkipSteps(context.Context, run.Env) error {
-	if skipped := p.Spec.SkipSteps; len(skipped) > 0 && slices.Max(skipped) > p.Steps() && !p.Spec.IsFork() {
-		return fmt.Errorf("skip_steps: %d; expected steps up to the job's last, %d", slices.Max(skipped), p.Steps())
+	var own []uint64
+	for _, step := range p.Spec.SkipSteps {
+		isInherited := p.parent != nil && p.parent.Spec.Skips(step)
+		if step > p.Steps() && !isInherited {
+			return fmt.Errorf("skip_steps: %d; expected steps up to the job's last, %d", step, p.Steps())
+		}
+		if p.Spec.Fork.Step < step && step <= p.Steps() && !slices.Contains(own, step) {
+			own = append(own, step)
+		}
 	}
 
-	if len(p.Spec.SkipSteps) > 0 {
-		p.notes = append(p.notes, fmt.Sprintf("skip_steps: the steps %v change no weight", p.Spec.SkipSteps))
+	if own == nil {
+		return nil
 	}
+	if uint64(len(own)) == p.Steps() {
+		return errors.New("skip_steps: every step is skipped, so nothing would be trained; remove the bad record instead")
+	}
+
+	p.notes = append(p.notes, fmt.Sprintf("skip_steps: the steps %v change no weight", own))
 	return nil
 }

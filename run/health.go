@@ -31,6 +31,7 @@ type Health struct {
 	jumped      bool      // whether a rise of the loss was reported
 	checkedFlat bool      // whether the check for a flat loss has run
 
+	notFinite bool    // whether a validation loss that is not finite was reported
 	evaluated uint64  // step of the last evaluation seen
 	best      float64 // lowest validation loss
 	bestStep  uint64  // step with that loss, or 0 before the first evaluation
@@ -69,9 +70,7 @@ const (
 func (h Health) Of(c Curve, steps uint64) (all []string) {
 	for _, m := range c {
 		all = append(all, h.SeeStep(m, steps))
-		if m.EvalLoss != nil {
-			all = append(all, h.SeeValidation(m))
-		}
+		all = append(all, h.SeeValidation(m))
 	}
 	return slices.DeleteFunc(all, func(text string) bool { return text == "" })
 }
@@ -156,7 +155,12 @@ func (h *Health) judge(mean float64, steps uint64) string {
 
 // SeeValidation takes the metrics of a step with an evaluation, and returns a warning about overfitting or "".
 func (h *Health) SeeValidation(m train.Metrics) string {
-	if h.Classifies || m.Step <= h.evaluated || h.rising == risingTooLong {
+	if m.EvalNotFinite > 0 && !h.notFinite {
+		h.notFinite = true
+		return fmt.Sprintf("the validation loss is not finite after step %d: the training has diverged, or a validation record overflows",
+			m.Step)
+	}
+	if m.EvalLoss == nil || h.Classifies || m.Step <= h.evaluated || h.rising == risingTooLong {
 		return ""
 	}
 

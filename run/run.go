@@ -223,7 +223,10 @@ func (r *Run) Settings() (recipe.Recipe, error) {
 	_, owner := r.Job.Split()
 	saved.Name = saved.Name.OwnedBy(owner)
 	saved.Untrusted = true
-	return saved.With(append(r.movedPaths(saved.Spec()), "output_dir="+r.Dir)...)
+	if saved, err = saved.With(r.movedPaths(saved.Spec())...); err != nil {
+		return saved, err
+	}
+	return saved.With(append(r.shiftedPaths(saved.Spec()), "output_dir="+r.Dir)...)
 }
 
 // movedPaths repairs a recipe after its project has been moved. The saved recipe contains absolute paths. For each
@@ -253,6 +256,36 @@ func (r *Run) movedPaths(saved job.Spec) (changes []string) {
 	add("test_datasets", string(written.Test), saved.TestDatasets...)
 	add("watch", written.Watch, watchedFiles(saved)...)
 	return changes
+}
+
+// shiftedPaths repairs the paths that are gone because they have been moved together with the run, and that the user has not written.
+// A fork, for example, has them from its parent.
+func (r *Run) shiftedPaths(saved job.Spec) (changes []string) {
+	shift := func(key, path, suffix string) {
+		relative, err := filepath.Rel(saved.OutputDir, path)
+		now := job.Dataset{Path: filepath.Join(r.Dir, relative)}
+		if err == nil && isGone(job.Dataset{Path: path}) && isOnDisk(now) {
+			changes = append(changes, key+"="+now.Path+suffix)
+		}
+	}
+
+	parent, _ := job.SplitForkPoint(saved.ForkFrom)
+	shift("fork_from", parent, strings.TrimPrefix(saved.ForkFrom, parent))
+	shift("base_model", saved.BaseModel, "")
+	shift("init_from", saved.InitFrom, "")
+	for i, d := range saved.Datasets {
+		shift(fmt.Sprintf("datasets.%d.path", i), d.Path, "")
+	}
+	for i, d := range saved.TestDatasets {
+		shift(fmt.Sprintf("test_datasets.%d.path", i), d.Path, "")
+	}
+	return changes
+}
+
+// IsSameData reports whether the path in a run's saved recipe names the same files, or the same dataset on the Hub, as another.
+func IsSameData(saved, path string) bool {
+	absolute, _ := filepath.Abs(path) // Without a working directory, only the first comparison applies.
+	return saved == path || saved == absolute
 }
 
 func isGone(d job.Dataset) bool {
@@ -299,6 +332,13 @@ func WriteRecipe(dir string, id job.ID, r recipe.Recipe, spec job.Spec) (name st
 	)
 	if err != nil {
 		return "", err
+	}
+
+	// A fork's other paths can be found again from this one, after all have been moved.
+	if spec.IsFork() {
+		if all, err = all.With("output_dir=" + absoluteDir(spec.OutputDir)); err != nil {
+			return "", err
+		}
 	}
 
 	keys, err := all.YAML()

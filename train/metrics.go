@@ -30,6 +30,9 @@ type Evaluation struct {
 	EvalLoss     *float64 `json:"eval_loss,omitempty"`     // mean over the target tokens of the validation set
 	EvalAccuracy *float64 `json:"eval_accuracy,omitempty"` // a single-label classifier's accuracy on the validation set
 
+	// EvalNotFinite counts the validation batches whose loss is NaN or infinite. If there are any, EvalLoss is nil.
+	EvalNotFinite int64 `json:"eval_not_finite,omitempty"`
+
 	// EvalLosses has the validation loss of each of the recipe's datasets, and then of its test_datasets, or nil for one without
 	// validation examples. It ends with the last that has some, and is empty if all are from one dataset.
 	EvalLosses []*float64 `json:"eval_losses,omitempty"`
@@ -64,19 +67,22 @@ func NewMetrics(r Record) Metrics {
 // NewEvaluation converts the totals of an evaluation to means.
 func NewEvaluation(e checkpoint.Eval) Evaluation {
 	means := Evaluation{EvalLoss: e.Loss(), EvalLosses: meanLosses(e.Datasets), WatchLosses: meanLosses(e.Watched)}
+	means.EvalNotFinite = e.Counters[allreduce.BadLoss]
 	if accuracy, ok := e.Counters.Accuracy(); ok {
 		means.EvalAccuracy = &accuracy
 	}
 	return means
 }
 
-// IsEvaluated reports whether e holds any loss.
-func (e Evaluation) IsEvaluated() bool { return e.EvalLoss != nil || e.WatchLosses != nil }
+// IsEvaluated reports whether e holds any result.
+func (e Evaluation) IsEvaluated() bool {
+	return e.EvalLoss != nil || e.WatchLosses != nil || e.EvalNotFinite > 0
+}
 
 func meanLosses(all []allreduce.Counters) (means []*float64) {
 	for i, c := range all {
 		means = append(means, nil)
-		if c[allreduce.Tokens] > 0 {
+		if c[allreduce.Tokens] > 0 && c[allreduce.BadLoss] == 0 {
 			means[i] = new(c.MeanLoss())
 		}
 	}

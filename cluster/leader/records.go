@@ -75,7 +75,7 @@ func (r *records) addHeartbeat(hb wire.NodeHeartbeat) (fault error) {
 			r.last = &rec
 		}
 		r.stepSeconds = cmp.Or(rec.Seconds, r.stepSeconds)
-		if rec.Eval != nil && rec.Eval.Loss() != nil && (r.evaluated == nil || rec.Step > r.evaluated.Step) {
+		if rec.Eval != nil && rec.Eval.HasValidation() && (r.evaluated == nil || rec.Step > r.evaluated.Step) {
 			r.evaluated = &rec
 		}
 

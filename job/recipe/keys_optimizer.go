@@ -136,7 +136,7 @@ func (r *resolver) schedule() job.Schedule { return job.ScheduleNamed(r.spec.LRS
 
 // needsSchedule returns the problem of a key that is set, although the job's schedule does not take it.
 func (r *resolver) needsSchedule(isSet bool, takesKey func(job.Schedule) bool) string {
-	return when(isSet && !takesKey(r.schedule()), "has no effect with lr_scheduler %s; remove it, or use %s",
+	return when(isSet && !takesKey(r.schedule()), "has no effect with lr_scheduler %s; set it to null, or use %s",
 		r.spec.LRScheduler, wordlist.Or(scheduleNames(takesKey)))
 }
 

@@ -66,7 +66,7 @@ func splitOf(earlier job.Spec, r recipe.Recipe) (changes []string) {
 	}
 
 	isOtherFile := func(d job.Dataset) bool {
-		return !d.Replay && !slices.ContainsFunc(earlier.Datasets, func(old job.Dataset) bool { return isSameData(old.Path, d.Path) })
+		return !d.Replay && !slices.ContainsFunc(earlier.Datasets, func(old job.Dataset) bool { return run.IsSameData(old.Path, d.Path) })
 	}
 	hasSameData := !slices.ContainsFunc(spec.Datasets, isOtherFile)
 	hasOwnSplit := slices.ContainsFunc(splitKeys, r.Has)
@@ -84,12 +84,6 @@ func splitOf(earlier job.Spec, r recipe.Recipe) (changes []string) {
 	wasDrawn := earlier.ValSetSize > 0 || earlier.NumFolds > 0
 	inherit("split_seed", earlier.SeedOfSplit(), wasDrawn && isDrawn && earlier.SeedOfSplit() != spec.SeedOfSplit())
 	return changes
-}
-
-// isSameData reports whether the path in a run's saved recipe names the same files, or the same dataset on the Hub, as another.
-func isSameData(saved, path string) bool {
-	absolute, _ := filepath.Abs(path) // Without a working directory, only the first comparison applies.
-	return saved == path || saved == absolute
 }
 
 // runOf returns the run that has trained a model, or nil.

@@ -18,19 +18,26 @@ func (x *reproduction) reproduceParent(ctx context.Context) error {
 		return nil
 	}
 
+	// The ancestors may have other datasets, so only the other paths apply to them.
 	dir, _ := job.SplitForkPoint(x.spec.ForkFrom)
+	var moved []string
+	for _, change := range x.Changes {
+		switch key, value, _ := strings.Cut(change, "="); {
+		case key == "fork_from":
+			dir, _ = job.SplitForkPoint(value)
+		case !strings.Contains(key, "datasets"):
+			moved = append(moved, change)
+		}
+	}
+
 	if x.result.Last < fork.Step || x.From > 0 {
 		return job.BadInput(fmt.Errorf("the steps up to %d were trained before the fork; to check some of them, reproduce %s",
 			fork.Step, dir))
 	}
 
-	// The failures are injected into the run's own steps, and the ancestors may have other datasets.
+	// The failures are injected into the run's own steps.
 	o := Options{Runner: x.Runner, Nodes: x.Nodes, Out: filepath.Join(x.Out, "parent"), Steps: fork.Step, Store: x.Store}
-	for _, change := range x.Changes {
-		if key, _, _ := strings.Cut(change, "="); !strings.Contains(key, "datasets") {
-			o.Changes = append(o.Changes, change)
-		}
-	}
+	o.Changes = moved
 	if local, ok := o.Runner.(carillon.Local); ok {
 		local.Drills = nil
 		o.Runner = local

@@ -40,7 +40,7 @@ type Options struct {
 
 	// Store is the address of the original run's checkpoints. It is needed only if they have moved.
 	Store string
-	// Changes gives the new paths of inputs that have moved, as key=value. Only base_model, init_from and the paths
+	// Changes gives the new paths of inputs that have moved, as key=value. Only base_model, init_from, fork_from and the paths
 	// of datasets may be changed.
 	Changes []string
 }
@@ -171,7 +171,7 @@ func (x *reproduction) recipe() (carillon.Recipe, error) {
 	for _, change := range x.Changes {
 		if !movesInput.MatchString(change) {
 			return carillon.Recipe{}, job.BadInput(fmt.Errorf(
-				"%s would be another job; expected base_model, init_from, watch, or a path such as datasets.0.path", change))
+				"%s would be another job; expected base_model, init_from, fork_from, watch, or a path such as datasets.0.path", change))
 		}
 	}
 
@@ -204,4 +204,4 @@ func (x *reproduction) recipe() (carillon.Recipe, error) {
 }
 
 // movesInput matches a change that only says where an input is.
-var movesInput = regexp.MustCompile(`^(base_model|init_from|watch|(test_)?datasets(\.\d+)?\.path)=`)
+var movesInput = regexp.MustCompile(`^(base_model|init_from|fork_from|watch|(test_)?datasets(\.\d+)?\.path)=`)

@@ -62,6 +62,10 @@ func (e planError) Unwrap() error { return e.error }
 func (s *Series) Run(ctx context.Context, t Trial) (r Result, err error) {
 	r.Score, err = s.Measure(ctx, t, func(p *carillon.Plan) (*carillon.Result, error) {
 		s.Note(describe(t, p.Spec.Data))
+		for _, text := range p.Report().ModelWarnings {
+			s.env.Emit(run.Warning{Text: text})
+		}
+
 		ended, outcomes, err := s.train(ctx, p, t.Until)
 		r.Plan = cmp.Or(r.Plan, p)
 		r.Steps += p.Steps()
@@ -204,9 +208,10 @@ func resumeIfBegun(p *carillon.Plan) *carillon.Run {
 
 func isScored(r *carillon.Run) bool { return r.State == job.Finished && r.Scores != nil }
 
-// pauseOf returns the step at which a fraction of a plan's steps is done, or 0 if the job should not pause.
+// pauseOf returns the step at which a fraction of a plan's own steps is done, or 0 if the job should not pause.
 func pauseOf(p *carillon.Plan, fraction float64) uint64 {
-	step := max(1, uint64(fraction*float64(p.Steps())))
+	inherited := p.Spec.Fork.Step
+	step := inherited + max(1, uint64(fraction*float64(p.Steps()-inherited)))
 	pausesBeforeEnd := fraction > 0 && step < p.Steps()
 	if !pausesBeforeEnd {
 		return 0
