@@ -20,12 +20,14 @@ RECIPES = {
     "embedding": dict(base_model=tasks.MINILM, method="full", batch_size=32, max_steps=25, learning_rate=1e-4, warmup_ratio=0.1,
                       sequence_len=64, length_buckets=[24, 64]),
     "dpo": dict(DECODER, batch_size=8, max_steps=12),
+    "fork": dict(DECODER, task_type="dpo", batch_size=8, max_steps=12, save_steps=6, fork=dict(step=6, learning_rate=2e-3)),
     "grpo": dict(DECODER, batch_size=4, max_steps=4, num_generations=8, max_completion_length=16,
                  graders=[dict(type="last_number", weight=1), dict(type="ended", weight=0.5)]),
 }
 RECORDS = {
     "embedding": lambda data: read_records(data / "objectives/medquad-pairs-train.jsonl"),
     "dpo": tasks.short_preferences,
+    "fork": tasks.short_preferences,
     "grpo": lambda data: read_records(data / "objectives/sums-train.jsonl"),
 }
 
@@ -35,14 +37,21 @@ def curves(log):
     return {name: [round(step[name], 6) for step in steps] for name in ("loss", "grad_norm")}
 
 
-def run_carillon(args, recipe, records):
-    directory = args.out / f"lockstep-{recipe['task_type']}-{args.seed}"
+def run_carillon(args, task, recipe, records):
+    directory = args.out / f"lockstep-{task}-{args.seed}"
     shutil.rmtree(directory, ignore_errors=True)
     write_records(directory / "train.jsonl", records)
-    (directory / "recipe.yaml").write_text(json.dumps(recipe))
+    (directory / "recipe.yaml").write_text(json.dumps({key: value for key, value in recipe.items() if key != "fork"}))
 
     args.carillon.run(directory, "train", "recipe.yaml", "--out", "run", "--backend", "cpu")
-    return curves(read_records(directory / "run/metrics.jsonl"))
+    log = read_records(directory / "run/metrics.jsonl")
+
+    if fork := recipe.get("fork"):
+        args.carillon.run(directory, "train", "run", "--fork", str(fork["step"]), "--lr", str(fork["learning_rate"]), "--out", "fork",
+                          "--backend", "cpu")
+        log = read_records(directory / "fork/metrics.jsonl")
+
+    return curves(log)
 
 
 def run_peer(recipe, records):
@@ -50,6 +59,8 @@ def run_peer(recipe, records):
 
     with tempfile.TemporaryDirectory() as directory:
         trainer = getattr(lockstep_peers, recipe["task_type"])(recipe, records, directory)
+        if "fork" in recipe:
+            trainer.add_callback(lockstep_peers.ChangeLearningRate(**recipe["fork"]))
         trainer.train()
 
     # The value of GRPO's surrogate loss means nothing, so Carillon logs the negative reward as the loss.
@@ -58,11 +69,11 @@ def run_peer(recipe, records):
 
 def compare(args, task):
     """Prints a row of the table, and returns whether the steps agree."""
-    recipe = dict(COMMON, **RECIPES[task], task_type=task, seed=args.seed)
+    recipe = dict(COMMON, task_type=task, seed=args.seed) | RECIPES[task]
     records = RECORDS[task](args.data)
 
     key = dict(lockstep=task, seed=args.seed)
-    ours = Results(args.out / "lockstep.jsonl").get(lambda: run_carillon(args, recipe, records), **key, binary=args.carillon.hash)
+    ours = Results(args.out / "lockstep.jsonl").get(lambda: run_carillon(args, task, recipe, records), **key, binary=args.carillon.hash)
     theirs = Results(PEER_RESULTS).get(lambda: run_peer(recipe, records), **key)
 
     loss = max(abs(a - b) for a, b in zip(ours["loss"], theirs["loss"], strict=True))

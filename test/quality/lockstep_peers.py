@@ -8,7 +8,7 @@ import torch
 from datasets import Dataset
 from huggingface_hub import hf_hub_download
 from peft import LoraConfig
-from transformers import AutoModelForCausalLM, PreTrainedTokenizerFast
+from transformers import AutoModelForCausalLM, PreTrainedTokenizerFast, TrainerCallback
 
 # These constants and the next five functions restate job/rng and shard.Permute.
 FOR_EXAMPLES, FOR_INIT, FOR_COMPLETIONS = 1, 5, 23
@@ -82,6 +82,19 @@ def decoder(recipe):
                                         pad_token="<|im_end|>", padding_side="left", model_input_names=["input_ids", "attention_mask"])
     return dict(model=AutoModelForCausalLM.from_pretrained(recipe["base_model"], dtype=torch.float32), processing_class=tokenizer,
                 peft_config=LoraConfig(**recipe["lora"], target_modules="all-linear"))
+
+
+class ChangeLearningRate(TrainerCallback):
+    """Gives the schedule another peak after a step, as a fork does. The optimizer keeps its moments."""
+
+    def __init__(self, step, learning_rate):
+        self.step, self.learning_rate = step, learning_rate
+
+    def on_step_end(self, args, state, control, optimizer, lr_scheduler, **_):
+        if state.global_step == self.step:
+            lr_scheduler.base_lrs = [self.learning_rate for _ in optimizer.param_groups]
+            for group, factor in zip(optimizer.param_groups, lr_scheduler.lr_lambdas):
+                group["lr"] = self.learning_rate * factor(self.step)
 
 
 def embedding(recipe, records, directory):
