@@ -290,7 +290,11 @@ func TestWrongBitsNeverReachTheResult(t *testing.T) {
 					sleep(w.ctx, between(r, 0, w.pace))
 					w.withNode(victim, func(n *nodeProcess) { inject(w, n, r) })
 
-					w.awaitEnd("a", time.Hour)
+					// A fork whose only checkpoint is damaged asks to be resumed, which copies its parent's again.
+					if end := w.awaitEnd("a", time.Hour); strings.Contains(end.Error, forkHasNoStart) {
+						w.mustSubmit("a", recipe, "")
+						w.awaitEnd("a", time.Hour)
+					}
 					w.checkResult("a", recipe)
 				})
 			})

@@ -34,6 +34,7 @@ func (w *world) enqueue(owner string, name job.ID, r *toyJob, least, most int, s
 	w.note("%s submits %s: %s on %d to %d machines, %+v", owner, name, r.name, least, most, s)
 	info := r.submission(name, fmt.Sprintf("min_nodes: %d\nmax_nodes: %d\nnodes: %d\nsave_steps: 0\n", least, most, most))
 	info.Scheduling = s
+	w.inherit(info, r)
 
 	user := leader.User{Name: owner, Admin: s.Priority > 0}
 	if err := w.cluster.ask(func(l *leader.Leader) error { return l.Submit(user, info) }); err != nil {
