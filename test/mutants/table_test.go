@@ -187,7 +187,7 @@ var mutants = []mutant{
 		"max(w.peak.took, l.took)", "l.took",
 		[]string{"internal/watchdog TestLimitFollowsTheJobsTimes"}},
 	{"a-node-whose-device-fails-saves", "the state is not offered", "train/failure.go",
-		"t.saving.saveAnyway(noRank, 0)", "nil",
+		"t.saving.saveAnyway(noRank, 0)", "error(nil)",
 		[]string{"test/sim TestSpareContinuesAfterAFailedDevice"}},
 	{"a-node-whose-device-fails-saves", "no other machine is tried", "cluster/leader/faults.go",
 		"case !v.canGetNodes:", "case true:",
