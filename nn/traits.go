@@ -1,6 +1,7 @@
 package nn
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -32,6 +33,9 @@ type Traits struct {
 	NoPrompt  string // why the model does not support prompt tuning; "" if it does
 	HostTable string // submodule of Root with an embedding table that stays in host memory (see Params.TokenRows), or ""
 	Version4  Fields // the keys to add to config.json, so that transformers 4 reads it as version 5 does
+
+	UnknownKeys []string // the keys of config.json that are ignored, as ConfigCheck.KnownKeys returns them
+
 	Tokens
 	Names
 }
@@ -41,6 +45,14 @@ const NoCacheInTransformers = "transformers gives its attention no KV cache, so 
 
 // Describe returns the traits.
 func (t Traits) Describe() Traits { return t }
+
+// UnknownKeysWarning returns a warning of the keys of config.json that are ignored, or "".
+func (t Traits) UnknownKeysWarning() string {
+	if t.UnknownKeys == nil {
+		return ""
+	}
+	return fmt.Sprintf("unknown keys in the model's config.json are ignored: %.400s", strings.Join(t.UnknownKeys, ", "))
+}
 
 // TiedTo returns the name of the parameter that a stored tensor duplicates, or "" if it duplicates none. For
 // example, a tied LM head duplicates the token embeddings.

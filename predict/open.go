@@ -295,6 +295,10 @@ func (l *loader) openFull(ctx context.Context, m *Model) error {
 		}
 	}
 
+	if warning := model.Traits(m.Dir).UnknownKeysWarning(); warning != "" {
+		l.note(m, warning)
+	}
+
 	m.use(network)
 	if m.StoredThreshold, err = export.ReadThreshold(m.Dir); err != nil {
 		return job.BadInput(err)
@@ -309,7 +313,7 @@ func (l *loader) openFull(ctx context.Context, m *Model) error {
 	m.BaseName = cmp.Or(l.options.Base, m.BaseName, baseName)
 	m.BaseBits = baseBits
 	if baseBits > 0 {
-		l.note(m, fmt.Sprintf("this model was trained on a %d-bit base, and is compared with that", baseBits))
+		l.note(m, fmt.Sprintf("this model was trained on a %d-bit base model", baseBits))
 	}
 	return nil
 }

@@ -76,7 +76,8 @@ func ParseConfig(data []byte) (Model, error) {
 	}
 
 	m.Traits = m.traits()
-	return m, m.validate(data)
+	err := m.validate(data)
+	return m, err
 }
 
 // readDistil reads the fields that DistilBERT calls by other names. DistilBERT has a fixed layer_norm_eps.
@@ -107,7 +108,8 @@ func (m Model) key(name string) string {
 	return name
 }
 
-func (m Model) validate(data json.RawMessage) error {
+// validate checks the configuration, and records its unknown keys.
+func (m *Model) validate(data json.RawMessage) error {
 	var check nn.ConfigCheck
 	size := func(name string, value, minSize, maxSize int) { check.Size(m.key(name), value, minSize, maxSize) }
 	size("vocab_size", m.VocabSize, 1, nn.MaxSize)
@@ -129,7 +131,7 @@ func (m Model) validate(data json.RawMessage) error {
 	for name := range distilKeys {
 		read[m.key(name)] = read[name]
 	}
-	check.Keys(nn.FieldsOf(data), read, otherKeys)
+	m.UnknownKeys = check.KnownKeys(nn.FieldsOf(data), read, otherKeys)
 
 	m.Head.Check(&check)
 	return check.Err()

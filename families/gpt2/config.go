@@ -56,10 +56,16 @@ func ParseConfig(data []byte) (Model, error) {
 	if c.NInner == 0 {
 		c.NInner = 4 * c.NEmbd
 	}
-	return newModel(c), c.validate(data)
+
+	m := newModel(c)
+	err := m.validate(data)
+	return m, err
 }
 
-func (c Config) validate(data json.RawMessage) error {
+// validate checks the configuration, and records its unknown keys.
+func (m *Model) validate(data json.RawMessage) error {
+	c := m.Config
+
 	var check nn.ConfigCheck
 	check.Size("vocab_size", c.VocabSize, 1, nn.MaxSize)
 	check.Size("n_positions", c.NPositions, 1, nn.MaxSize)
@@ -70,7 +76,7 @@ func (c Config) validate(data json.RawMessage) error {
 	check.Multiple("n_embd", c.NEmbd, "n_head", c.NHead)
 
 	check.Epsilon("layer_norm_epsilon", c.LayerNormEpsilon)
-	check.Keys(nn.FieldsOf(data), nn.FieldsOf(c), otherKeys)
+	m.UnknownKeys = check.KnownKeys(nn.FieldsOf(data), nn.FieldsOf(c), otherKeys)
 	check.Activation("activation_function", c.ActivationFunction)
 	c.Head.Check(&check)
 
