@@ -300,6 +300,13 @@ func (x exporter) mergeAdapter(ctx context.Context, adapter string) (export.Scal
 		return export.Scaled{}, err
 	}
 
+	if warning := info.OtherBaseWarning(base); warning != "" {
+		x.warn("%s", warning)
+	}
+	if note := export.DecodingNote(base); note != "" && info.TaskType.Generates() {
+		x.env.Note(note)
+	}
+
 	options := export.MergeOptions{Unquantized: x.Unquantized, Dtype: x.Dtype}
 	if x.Format == GGUF {
 		options.Dtype = "float32" // The GGUF file is converted from this merged model, so avoid rounding twice.

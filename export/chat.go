@@ -1,27 +1,21 @@
 package export
 
 import (
-	"encoding/json"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"carillon/data/chat"
 	"carillon/internal/bounded"
 	"carillon/internal/hub"
+	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/model"
 )
 
-const (
-	chatTemplateFile = "chat_template.jinja"
-	generationFile   = "generation_config.json"
-	endOfTextKey     = "eos_token_id" // in generation_config.json, or else in config.json
-)
+const chatTemplateFile = "chat_template.jinja"
 
 // writeChatTemplate writes the recipe's chat template, if it has one, so that other tools prompt the model as in training.
 func writeChatTemplate(dir string, settings Settings) error {
@@ -38,14 +32,16 @@ func writeChatTemplate(dir string, settings Settings) error {
 
 // readChatTemplate returns the chat template of the adapter in dir, or "" if it uses the base model's template.
 func readChatTemplate(dir string) (string, error) {
-	text, err := bounded.ReadFile(filepath.Join(dir, chatTemplateFile), bounded.Config)
-	if errors.Is(err, os.ErrNotExist) {
+	// An adapter of Carillon may have a copy of the base model's tokenizer, but its own template is always in chatTemplateFile.
+	if exists(dir, metadataFile) && !exists(dir, chatTemplateFile) {
 		return "", nil
 	}
-	if strings.HasSuffix(string(text), ".jinja") {
-		return "", fmt.Errorf("%s has the name of a file; expected the text of a template", chatTemplateFile)
+
+	text, err := tokenizer.ReadChatTemplate(dir)
+	if strings.HasSuffix(text, ".jinja") {
+		return "", errors.New("its chat template is the name of a file; expected the text of a template")
 	}
-	return string(text), err
+	return text, err
 }
 
 // withoutChatTemplate returns the part of an input format that is saved in carillon.json. The chat template has its
@@ -140,69 +136,3 @@ func copyNamedTemplates(dir, baseDir string, settings Settings) error {
 }
 
 func isTemplateFile(name string) bool { return filepath.Ext(name) == ".jinja" }
-
-// writeStopTokens adds the end-of-turn token to the stop tokens of the language model in dir. Without it, transformers
-// and vLLM keep generating after the assistant's reply, because a base model stops only at its end-of-text token.
-func writeStopTokens(dir string) error {
-	tok, err := model.OpenTokenizer(dir)
-	if err != nil {
-		return nil //nolint:nilerr // The base model may have no tokenizer.
-	}
-	if tok.ChatTemplate() == "" {
-		return nil
-	}
-
-	turns, err := chat.Open("", tok)
-	if err != nil {
-		return nil //nolint:nilerr // The job cannot have used a template that fails to open, so there is no token to add.
-	}
-
-	config, err := readConfig(dir)
-	if err != nil {
-		return err
-	}
-	endOfTurn, ok := turns.EndOfTurn()
-	if !ok {
-		return nil
-	}
-
-	path := filepath.Join(dir, generationFile)
-	generation := map[string]json.RawMessage{}
-	var stops []int32
-
-	text, err := bounded.ReadFile(path, bounded.Config)
-	switch {
-	case errors.Is(err, os.ErrNotExist):
-		stops = parseTokenIDs(config[endOfTextKey])
-	case err != nil:
-		return err
-	default:
-		if err := json.Unmarshal(text, &generation); err != nil {
-			return err
-		}
-		if generation == nil {
-			return fmt.Errorf("%s is null; expected a JSON object", path)
-		}
-		stops = parseTokenIDs(generation[endOfTextKey])
-	}
-	if slices.Contains(stops, endOfTurn) {
-		return nil
-	}
-
-	generation[endOfTextKey], _ = json.Marshal(append(stops, endOfTurn))
-	return writeConfig(path, generation)
-}
-
-// parseTokenIDs decodes a value that is either a list of token IDs or a single one.
-func parseTokenIDs(value json.RawMessage) []int32 {
-	var ids []int32
-	if json.Unmarshal(value, &ids) == nil {
-		return ids
-	}
-
-	var one *int32
-	if json.Unmarshal(value, &one) == nil && one != nil {
-		return []int32{*one}
-	}
-	return ids
-}

@@ -10,16 +10,24 @@ import (
 	"carillon/internal/tokenizer/tokenizertest"
 )
 
-// A model that learned to end its answers with <|im_end|> stops there in other programs, too.
-func TestStopTokens(t *testing.T) {
+// A model that learned to end its answers with <|im_end|> stops there in other programs, too, and is decoded greedily.
+func TestTheGenerationConfigOfAnExport(t *testing.T) {
 	const end = "2002" // <|im_end|>
 	for _, tt := range []struct{ name, config, generation, want string }{
 		{"one in config.json", `{"eos_token_id":2000}`, "", `{"eos_token_id":[2000,` + end + `]}`},
 		{
 			"several in generation_config.json", `{"eos_token_id":2000}`, `{"eos_token_id":[2000,7],"top_k":5}`,
-			`{"eos_token_id":[2000,7,` + end + `],"top_k":5}`,
+			`{"eos_token_id":[2000,7,` + end + `]}`,
 		},
-		{"none", `{"eos_token_id":null}`, `{"top_k":5}`, `{"eos_token_id":[` + end + `],"top_k":5}`},
+		{"none", `{"eos_token_id":null}`, `{"max_length":5}`, `{"eos_token_id":[` + end + `],"max_length":5}`},
+		{
+			"penalties in config.json", `{"eos_token_id":` + end + `,"pad_token_id":1,"no_repeat_ngram_size":3,"vocab_size":9}`, "",
+			`{"eos_token_id":` + end + `,"pad_token_id":1}`,
+		},
+		{
+			"sampling", `{}`, `{"eos_token_id":` + end + `,"do_sample":true,"temperature":0.7,"repetition_penalty":1.1}`,
+			`{"eos_token_id":` + end + `}`,
+		},
 		{"it is there already", `{"eos_token_id":2000}`, `{"eos_token_id":` + end + `}`, `{"eos_token_id":` + end + `}`},
 	} {
 		dir := t.TempDir()
@@ -41,7 +49,7 @@ func TestStopTokens(t *testing.T) {
 			}
 		}
 
-		if err := writeStopTokens(dir); err != nil {
+		if err := writeGeneration(dir); err != nil {
 			t.Fatal(err)
 		}
 

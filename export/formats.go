@@ -208,6 +208,9 @@ func (r reader) open(dir string, config []byte) (AdapterInfo, []safetensors.Tens
 		tensors[i].Name = strings.Replace(tensors[i].Name, ".default", "", 1)
 	}
 	if info.Method == "lora" {
+		if err := info.checkExpertLayout(config, tensors); err != nil {
+			return AdapterInfo{}, nil, err
+		}
 		tensors = info.takeCopies(tensors)
 	}
 

@@ -110,7 +110,7 @@ func publishModel(
 		if err := writeModelMetadata(tmp, baseDir, settings); err != nil {
 			return err
 		}
-		if writeGeneration := writerFor(settings.TaskType).generation; writeGeneration != nil {
+		if writerFor(settings.TaskType).generates {
 			return writeGeneration(tmp)
 		}
 

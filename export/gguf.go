@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"carillon/data/chat"
@@ -55,10 +56,11 @@ func GGUF(dir, weightType string) (path string, notes []string, err error) {
 	return path, append(notes, omitted...), err
 }
 
-// modelfileOf returns the Modelfile (https://docs.ollama.com/modelfile) for a GGUF file: its default system message,
+// modelfileOf returns the Modelfile (https://docs.ollama.com/modelfile) for a GGUF file: its decoding, default system message,
 // chat template and stop token. The notes say which of these it cannot hold.
 func modelfileOf(file string, tok *tokenizer.Tokenizer, systemMessage string) (text string, notes []string, _ error) {
-	text = "FROM ./" + file + "\n"
+	// By default, Ollama samples, and penalizes repeated tokens even at temperature 0.
+	text = "FROM ./" + file + "\nPARAMETER temperature 0\nPARAMETER repeat_penalty 1\n"
 	if strings.Contains(systemMessage, `"""`) {
 		notes = append(notes, "a Modelfile cannot hold a system message with triple quotes: send it with each request to Ollama")
 	} else if systemMessage != "" {
@@ -81,12 +83,20 @@ func modelfileOf(file string, tok *tokenizer.Tokenizer, systemMessage string) (t
 		return text, append(notes, "the chat template cannot be translated for Ollama: add a TEMPLATE to the Modelfile"), nil
 	}
 
+	if readsTools.MatchString(tok.ChatTemplate()) {
+		notes = append(notes, "the Modelfile's template has no tools, so Ollama refuses requests with them; "+
+			"llama-server --jinja uses the whole chat template")
+	}
+
 	text += fmt.Sprintf("TEMPLATE \"\"\"%s\"\"\"\n", template)
 	if endOfTurn, ok := t.EndOfTurn(); ok {
 		text += fmt.Sprintf("PARAMETER stop %q\n", tok.Token(endOfTurn))
 	}
 	return text, notes, nil
 }
+
+// readsTools matches a Jinja statement or expression with the variable tools.
+var readsTools = regexp.MustCompile(`\{[{%][^}]*\btools\b`)
 
 // escapeMarkup protects the characters that could begin an action of a Go template, or end its string in a Modelfile.
 var escapeMarkup = strings.NewReplacer("{", `{{ "{" }}`, `"""`, `{{ "\x22\x22\x22" }}`)

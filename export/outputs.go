@@ -17,17 +17,15 @@ type outputWriter struct {
 
 	// modules, if not nil, writes the files of sentence-transformers to dir.
 	modules func(dir, baseDir string, settings Settings) error
-	// generation completes generation_config.json of the model in dir, after its chat template was written. It may be nil.
-	generation func(dir string) error
+	// generates means that the model writes text, and so has a generation_config.json.
+	generates bool
 }
 
 // writerFor returns the writer for a task's output, or the zero value for an unknown task.
 func writerFor(task tasks.Task) outputWriter {
 	switch task.Output() {
-	case tasks.NextTokens:
-		return outputWriter{generation: writeStopTokens}
-	case tasks.TargetTokens:
-		return outputWriter{}
+	case tasks.NextTokens, tasks.TargetTokens:
+		return outputWriter{generates: true}
 	case tasks.MaskedTokens:
 		return outputWriter{ownClass: true}
 	case tasks.OneClass, tasks.ClassSet, tasks.TokenClasses:

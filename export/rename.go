@@ -27,6 +27,9 @@ func openRenamed(dir, baseDir string) (AdapterInfo, []safetensors.Tensor, error)
 	if err != nil {
 		return info, tensors, err
 	}
+	if err := info.checkTokenizer(dir, baseDir); err != nil {
+		return info, nil, fmt.Errorf("%s: %w", dir, err)
+	}
 	if info.LoRA == nil && info.IA3 == nil {
 		return info, tensors, nil
 	}

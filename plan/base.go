@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 
+	"carillon/export"
 	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/model"
@@ -135,6 +136,12 @@ func (p *Plan) noteBase() {
 	if isConverted := hub.SourceOf(p.Spec.BaseModel) != p.Spec.BaseModel; isConverted && !p.Spec.ExportsFullModel() {
 		p.notes = append(p.notes, "transformers cannot open some old pytorch_model.bin files and their config.json; "+
 			"if so, export a merged model, or load the adapter onto the converted copy in "+p.Spec.BaseModel)
+	}
+	if note := export.DecodingNote(p.Spec.BaseModel); note != "" && p.Spec.ExportsFullModel() && p.Spec.TaskType.Generates() {
+		p.notes = append(p.notes, note)
+	}
+	if warning := model.Traits(p.Spec.BaseModel).UnknownKeysWarning(); warning != "" {
+		p.warn(warning)
 	}
 	if sentence.HasHead(p.Spec.BaseModel) && !p.runsModules() {
 		p.warn("the job uses only the base model's transformer: the Dense layers in its " + hub.ModulesFile + " are not run or exported")

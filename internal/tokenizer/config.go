@@ -167,6 +167,31 @@ func (c *config) applyTo(f *file) error {
 	return nil
 }
 
+// LowercasesCasedVocabulary reports whether a BERT tokenizer lowercases texts only because its files lack do_lower_case, although
+// many tokens have capital letters.
+func (t *Tokenizer) LowercasesCasedVocabulary() bool {
+	if t.config == nil || !families[t.config.class].bert || t.config.tokens.Lowercase != nil {
+		return false
+	}
+
+	cased := 0
+	for _, token := range t.tokens {
+		if !token.added && token.name != strings.ToLower(token.name) {
+			cased++
+		}
+	}
+	return 20*cased > len(t.tokens)
+}
+
+// ReadChatTemplate returns the chat template that the tokenizer's files in dir have, or "". It needs no vocabulary.
+func ReadChatTemplate(dir string) (string, error) {
+	var c tokenizerConfig
+	if err := bounded.ReadOptionalConfig(filepath.Join(dir, "tokenizer_config.json"), &c); err != nil {
+		return "", err
+	}
+	return c.template(dir)
+}
+
 // addsPrefixSpace reports whether the tokenizer puts SentencePiece's space mark before a text. It ignores
 // invalid components, which build reports.
 func (f *file) addsPrefixSpace() bool {

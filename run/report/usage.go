@@ -29,6 +29,11 @@ func InputNotes(dir string) ([]string, error) {
 	threshold, thresholdErr := export.ReadThreshold(dir)
 
 	notes := inputNotes(cmp.Or(task, model.OwnTask(dir)), format, export.Labels(dir), threshold, false)
+
+	tok, err := model.OpenTokenizer(dir)
+	if err == nil && format.IsChat() && strings.Contains(tok.ChatTemplate(), "strftime_now") {
+		notes = append(notes, "the chat template writes today's date, whereas training has used a fixed one, which preview shows")
+	}
 	return notes, cmp.Or(taskErr, formatErr, thresholdErr)
 }
 

@@ -15,6 +15,7 @@ import (
 const (
 	pythonEnv = "CARILLON_PYTHON"    // a Python with torch, transformers, peft and adapters
 	llamaEnv  = "CARILLON_LLAMA_CPP" // llama.cpp's llama-completion
+	ollamaEnv = "CARILLON_OLLAMA"    // the program ollama
 )
 
 // A model that Carillon trains has the same loss in the Python libraries, and the other way around. The test covers
