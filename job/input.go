@@ -23,7 +23,7 @@ type InputFormat struct {
 	Text2      string `json:"field_text2,omitempty"` // the field with the second text of a pair
 	InputField string `json:"field_input,omitempty"` // the field with an instruction's input; "" to use the default names
 	Template   string `json:"template,omitempty"`    // ChatPrompt, AlpacaPrompt or InstructionPrompt; "" for raw text
-	System     string `json:"system,omitempty"`      // the system message shared by all training conversations
+	System     string `json:"system,omitempty"`      // the system message of conversations that have none
 
 	MaxLength       int `json:"max_length,omitempty"`        // sequence_len if the user has set it, otherwise 0
 	MaxTargetLength int `json:"max_target_length,omitempty"` // max_target_length if the user has set it, otherwise 0

@@ -85,8 +85,8 @@ type Data struct {
 	OnBadRow string `json:"on_bad_row"`
 	// DatasetExactDeduplication removes training examples that repeat an earlier one.
 	DatasetExactDeduplication bool `json:"dataset_exact_deduplication"`
-	// RemoveOverlap removes training examples whose input also occurs in the validation set, ignoring case, whitespace and
-	// Unicode variants.
+	// RemoveOverlap removes training examples that reveal a validation example: they have its input, or begin with its
+	// conversation in any format, ignoring case, whitespace and Unicode variants.
 	RemoveOverlap bool `json:"remove_overlap"`
 	// Swap is a file of [word lists](../guides/challenges/bias.md#word-lists) for counterfactual augmentation, or the lists themselves
 	// if the value contains a newline. After the validation split, each training example that contains a listed word
@@ -120,6 +120,9 @@ type Formatting struct {
 // Tokenization says how an example becomes rows of tokens.
 type Tokenization struct {
 	Formatting
+
+	// DefaultSystemMessage is the system message of every conversation that has none, in training and at inference.
+	DefaultSystemMessage string `json:"default_system_message,omitempty"`
 
 	// Prompts are the prefixes that an embedding model adds to queries and documents, such as {query: "query: ",
 	// document: "passage: "}. They replace all prompts of the base model, and are saved with the result.

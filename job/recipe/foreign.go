@@ -20,7 +20,7 @@ type foreignKind int
 // The kinds of other trainers' keys. A key of the first three kinds is accepted if its value turns the feature
 // off, as in "fp16: false".
 const (
-	noEffect    foreignKind = iota // the key would not change the result
+	noEffect    foreignKind = iota // the key would not change the result, so a recipe may have it
 	unsupported                    // Carillon lacks the feature
 	switchedOn                     // Carillon turns the feature on with a different key
 	different                      // Carillon configures the same thing with a different key
@@ -82,13 +82,14 @@ var foreignKeys = []foreignKey{
 		"there is one implementation of experts, and no expert parallelism; lora.target_parameters trains them",
 	},
 	{
-		unsupported, "model_config overrides_of_model_config rope_scaling tokenizer_use_mistral_common mixture_of_depths use_llama_pro",
+		unsupported,
+		"model_config overrides_of_model_config base_model_config tokenizer_config rope_scaling tokenizer_use_mistral_common " +
+			"mixture_of_depths use_llama_pro",
 		"the model and its tokenizer are used as their files describe them",
 	},
 	{
 		noEffect,
-		"model_type tokenizer_type tokenizer_config tokenizer_legacy tokenizer_use_fast use_fast_tokenizer base_model_config " +
-			"cls_model_config is_*_derived_model",
+		"model_type tokenizer_type tokenizer_legacy tokenizer_use_fast use_fast_tokenizer cls_model_config is_*_derived_model",
 		"it is read from the base model's files",
 	},
 	{noEffect, "trust_remote_code datasets.trust_remote_code", "a model's own code is never run"},
@@ -159,10 +160,7 @@ var foreignKeys = []foreignKey{
 		"write the template to a file whose name ends in .jinja, and chat_template: its path",
 	},
 	{different, "datasets.chat_template", "write it at the top level"},
-	{
-		different, "default_system default_system_message system system_prompt",
-		"write the system message into the data, as a column named system",
-	},
+	{different, "default_system system system_prompt", "write default_system_message"},
 	{different, "max_prompt_length max_packed_sequence_len", "sequence_len is the only limit of an example's length"},
 	{different, "datasets.data_files", "write the files as path, which may have * and ?"},
 	{different, "datasets.revision", "write path: USER/NAME@%s"},
@@ -179,8 +177,9 @@ var foreignKeys = []foreignKey{
 	{alwaysOn, "train_on_eos train_on_eot datasets.train_on_eos datasets.train_on_eot", "the end of an answer always has a loss"},
 	{noEffect, "eot_tokens", "the chat template shows where a turn ends"},
 	{noEffect, "line_by_line", "with task_type: masked_lm each text is always its own example"},
+	{switchedOn, "tokenized_path skip_prepare_dataset dataset_kwargs", "tokenized data is a dataset with the column input_ids"},
 	{
-		noEffect, "dataset_prepared_path tokenized_path overwrite_cache cache_dir push_dataset_to_hub skip_prepare_dataset dataset_kwargs",
+		noEffect, "dataset_prepared_path overwrite_cache cache_dir push_dataset_to_hub",
 		"tokenized data is kept with the checkpoints",
 	},
 	{noEffect, "dataset_processes dataset_num_proc preprocessing_* dataloader_*", "all cores are used"},
@@ -192,7 +191,7 @@ var foreignKeys = []foreignKey{
 
 	// Evaluations, checkpoints and logs
 	{different, "evals_per_epoch eval_strategy evaluation_strategy do_eval", "write eval_steps, a number of steps, or val_set_size: 0"},
-	{different, "saves_per_epoch save_strategy", "write save_steps, a number of steps"},
+	{noEffect, "saves_per_epoch save_strategy", "save_steps says how often a checkpoint is saved"},
 	{different, "early_stopping_steps", "write early_stopping_patience: %s"},
 	{unsupported, "early_stopping_min_delta", "any lower loss counts as better"},
 	{noEffect, "per_device_eval_batch_size eval_batch_size", "evaluation takes micro_batch_size examples at a time"},
@@ -212,7 +211,7 @@ var foreignKeys = []foreignKey{
 	{alwaysOn, "do_train", "training, predicting and previewing are separate commands"},
 	{noEffect, "do_predict debug export_*", "training, predicting, previewing and exporting are separate commands"},
 	{
-		noEffect, "resume_from_checkpoint auto_resume_from_checkpoints ignore_data_skip",
+		unsupported, "resume_from_checkpoint auto_resume_from_checkpoints ignore_data_skip",
 		"a job is resumed on request, from the newest checkpoint in its store",
 	},
 	{
@@ -275,14 +274,45 @@ func (f foreignKey) check(name, value string) error {
 	switch {
 	case isBlank(value), isOff && mayBeOff:
 		return nil
+	case isDefaultValue(name, value):
+		return defaultValueError(name, value)
 	case f.kind == different, f.kind == switchedOn:
 		return fmt.Errorf("%s is not a key here: %s", name, strings.ReplaceAll(f.advice, "%s", value))
 	case f.kind == alwaysOn:
 		return fmt.Errorf("%s is not a key here: %s; leave it out", name, f.advice)
 	case f.kind == noEffect:
-		return fmt.Errorf("%s has no effect here: %s; leave it out", name, f.advice)
+		return &noEffectError{key: name, text: fmt.Sprintf("%s has no effect here: %s; leave it out", name, f.advice)}
 	}
 	return fmt.Errorf("%s is not supported: %s; leave it out", name, f.advice)
+}
+
+// noEffectError is the error for a key that changes nothing. A recipe's file may have such keys, because it may have been written for
+// another trainer. Only a user who sets one by hand gets the error.
+type noEffectError struct{ key, text string }
+
+func (e *noEffectError) Error() string { return e.text }
+
+// defaultValues lists, by key, the values with which other trainers ask for what Carillon does without that key.
+var defaultValues = map[string]string{
+	"bf16":                          "auto",
+	"max_steps":                     "-1",
+	"chat_template":                 "tokenizer_default",
+	"loss_type":                     "sigmoid",
+	"optimizer":                     "adamw adamw_torch adamw_torch_fused",
+	"optim":                         "adamw adamw_torch adamw_torch_fused",
+	"lora_target":                   "all",
+	"lora_target_linear":            "true",
+	"do_train":                      "true",
+	"shuffle_merged_datasets":       "true",
+	"average_tokens_across_devices": "true",
+}
+
+func defaultValueError(name, value string) error {
+	return &noEffectError{key: name, text: fmt.Sprintf("%s: %s; that is the default, so leave it out", name, value)}
+}
+
+func isDefaultValue(name, value string) bool {
+	return slices.Contains(strings.Fields(defaultValues[name]), strings.ToLower(value))
 }
 
 // isBlank reports whether a key was written without a value.
@@ -290,10 +320,6 @@ func isBlank(value string) bool { return slices.Contains([]string{"", "~", "null
 
 // foreignValues holds the advice for values that only other trainers accept, by key and value.
 var foreignValues = map[string]map[string]string{
-	"bf16":          {"auto": "that is the default, so leave it out"},
-	"max_steps":     {"-1": "leave it out, so that num_epochs decides"},
-	"chat_template": {"tokenizer_default": "that is the default, so leave it out"},
-	"loss_type":     {"sigmoid": "that is the only loss of dpo, so leave it out"},
 	"method": {
 		"sft":  "the task follows from the data, and the method says which weights are trained: write lora or full",
 		"dpo":  "that is a task: write task_type: dpo, with method lora or full",

@@ -26,6 +26,7 @@ func tokenizationKeys() []key {
 			learned: func(r *resolver) any { return r.ifChats(r.facts.Learned.ChatTemplateKwargs) },
 			remote:  anyValue,
 		},
+		{name: "default_system_message", doc: "that of most conversations if all have one, or else that of `init_from`", remote: anyValue},
 		{name: "mask_history", remote: anyValue},
 		{name: "train_on_inputs", tasks: []tasks.Task{tasks.CausalLM}, remote: anyValue},
 		{

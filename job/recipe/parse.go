@@ -74,6 +74,23 @@ func (p *parser) fail(line int, name string, err error) {
 	p.errs = append(p.errs, lineError{line: line, key: name, err: err})
 }
 
+// takeIgnored removes the errors about keys that have no effect, and returns a note that names these keys, or "".
+func (p *parser) takeIgnored() string {
+	var names []string
+	p.errs = slices.DeleteFunc(p.errs, func(e lineError) bool {
+		ignored, ok := errors.AsType[*noEffectError](e.err)
+		if ok && !slices.Contains(names, ignored.key) {
+			names = append(names, ignored.key)
+		}
+		return ok
+	})
+
+	if names == nil {
+		return ""
+	}
+	return "these keys of other trainers have no effect here, and are ignored: " + strings.Join(names, ", ")
+}
+
 // hasError reports whether a key, or a part of its value, could not be read.
 func (p *parser) hasError(name string) bool {
 	return slices.ContainsFunc(p.errs, func(e lineError) bool { return e.key == name || strings.HasPrefix(e.key, name+"[") })
@@ -162,6 +179,8 @@ func (p *parser) readKey(name string, n *yaml.Node) {
 	switch {
 	case isNull(n):
 		p.values[k] = nil
+	case isDefaultValue(name, n.Value):
+		p.fail(n.Line, name, defaultValueError(name, n.Value))
 	case foreignValues[name][n.Value] != "":
 		p.fail(n.Line, name, fmt.Errorf("%s: %s; %s", name, n.Value, foreignValues[name][n.Value]))
 	default:

@@ -109,6 +109,7 @@ func TestParseReadsEveryKey(t *testing.T) {
 			ValSetSize:                0.05,
 		},
 		Tokenization: job.Tokenization{
+			DefaultSystemMessage: "Be brief.",
 			PackingStrategy:      "bfd",
 			SequenceLen:          256,
 			ExcessLengthStrategy: "truncate",
@@ -346,12 +347,11 @@ func TestParseRefuses(t *testing.T) {
 		{small + "test_datasets: [{type: alpaca}]\n", "test_datasets[0].path: missing"},
 		{small + "test_datasets: [{path: x, pth: y}]\n", `r.yaml:4: unknown key "datasets.pth"`},
 		{
-			small + "learning_rat: 1\nlanes: 0\nsdp_attention: true\n",
-			"r.yaml:5: lanes: 0; expected a number from 1 to 4096\nr.yaml:6: sdp_attention has no effect here",
+			small + "learning_rat: 1\nlanes: 0\nuse_galore: true\n",
+			"r.yaml:5: lanes: 0; expected a number from 1 to 4096\nr.yaml:6: use_galore is not supported",
 		},
 		{small + "strict: true\nqqq: 1\n", "r.yaml:5: unknown key \"qqq\"; leave it out"},
 		{small + "lora: {rank: 4}\n", "r.yaml:4: lora.rank is spelled lora.r here: write r: 4"},
-		{small + "hub: true\n", "r.yaml:4: hub has no effect here: publishing is a separate step"},
 		{small + "lora: {lora_bias: true}\n", "r.yaml:4: lora.lora_bias is not supported"},
 		{small + "compression: topk\n", "r.yaml:4: compression: topk is not supported yet; expected q8, q16 or q32"},
 		{small + "compression: q4\n", "q4 is not supported yet"},
@@ -363,12 +363,12 @@ func TestParseRefuses(t *testing.T) {
 		{"base_model: b\nmethod: full\n", "r.yaml: datasets: missing"},
 		{"base_model: b\nmethod: full\ndatasets:\n- type: text\n", "datasets[0].path: missing"},
 		{"base_model: b\nmethod: full\ndatasets: d.jsonl\n", "r.yaml:3: datasets[0]: found \"d.jsonl\"; expected keys with values"},
-		{small + "optimizer: adamw_torch\n", "r.yaml:4: optimizer is not a key here: the optimizer is always AdamW"},
+		{small + "optimizer: adamw_8bit\n", "r.yaml:4: optimizer is not a key here: the optimizer is always AdamW"},
 		{small + "excess_length_strategy: raise\n", "raise is spelled error here"},
 		{small + "early_stopping_patience: 3\n", "r.yaml:4: early_stopping_patience: needs load_best_model_at_end"},
 		{small + "load_best_model_at_end: true\neval_steps: 0\n", "load_best_model_at_end: needs eval_steps"},
 		{small + "load_best_model_at_end: true\neval_steps: 5\nval_set_size: 0\n", "load_best_model_at_end: needs validation data"},
-		{small + "resume_from_checkpoint: out\n", "resume_from_checkpoint has no effect here: a job is resumed on request"},
+		{small + "resume_from_checkpoint: out\n", "resume_from_checkpoint is not supported: a job is resumed on request"},
 		{small + "max_steps: many\n", `r.yaml:4: max_steps: found "many"; expected an integer`},
 		{small + "max_steps: 1.5\n", `max_steps: found "1.5"; expected an integer`},
 		{small + "max_steps: '15'\n", `max_steps: found "15"; expected an integer`},
@@ -474,6 +474,14 @@ func TestHintsNameKnownKeys(t *testing.T) {
 	}
 }
 
+func TestKeysWithoutEffectGetOneNote(t *testing.T) {
+	r, err := Parse("r.yaml", []byte(small+"hub: true\nbf16: auto\noptim: adamw_torch\ndeepspeed: z3.json\nfp16: false\n"))
+	want := []string{"these keys of other trainers have no effect here, and are ignored: hub, bf16, optim, deepspeed"}
+	if err != nil || !slices.Equal(r.Notes(), want) || r.Has("bf16") {
+		t.Errorf("%q, %v", r.Notes(), err)
+	}
+}
+
 // A single error lists every key that the user must change.
 func TestParseListsEveryForeignKey(t *testing.T) {
 	for text, want := range map[string][]string{
@@ -482,10 +490,8 @@ func TestParseListsEveryForeignKey(t *testing.T) {
 			"r.yaml:2: adapter: qlora is spelled lora with load_in_4bit: true here",
 			"r.yaml:5: datasets.field_instruction is spelled datasets.input here",
 			"r.yaml:6: optimizer is not a key here: the optimizer is always AdamW",
-			"r.yaml:8: liger_rope has no effect here",
 			"r.yaml:9: special_tokens is not supported",
 			"r.yaml:10: rl is not a key here: write task_type: dpo",
-			"r.yaml:11: bf16: auto; that is the default, so leave it out",
 		},
 		"model_name_or_path: b\nstage: sft\nfinetuning_type: lora\nlora_rank: 8\ndataset: x\nuse_galore: true": {
 			"r.yaml:1: model_name_or_path is spelled base_model here: write base_model: b",

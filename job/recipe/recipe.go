@@ -69,6 +69,10 @@ func Parse(file string, text []byte) (Recipe, error) {
 		return r, r.join(p.errs)
 	}
 
+	if note := p.takeIgnored(); note != "" {
+		r.notes = []string{note}
+	}
+
 	r.lines = p.lines
 	for k, value := range p.values {
 		r.store(k, value, FromFile)
@@ -119,7 +123,7 @@ func (r Recipe) Written() []string {
 	return slices.DeleteFunc(Keys(), func(name string) bool { return !r.Has(name) })
 }
 
-// Notes describes the side effects of calls to With, such as max_steps removing num_epochs.
+// Notes names the keys that are ignored, and describes the side effects of calls to With, such as max_steps removing num_epochs.
 func (r Recipe) Notes() []string { return slices.Clone(r.notes) }
 
 // Spec fills in the recipe's defaults without knowing anything about the data or the model, and ignores mistakes. Use

@@ -289,6 +289,7 @@ func (r *resolver) inputFormat() job.InputFormat {
 		f.Unit = learned
 	}
 
+	f.System = cmp.Or(s.DefaultSystemMessage, f.System)
 	if f.IsChat() {
 		f.System = cmp.Or(f.System, r.facts.Learned.System)
 	}

@@ -28,6 +28,7 @@ balance_by: ""
 class_weights: [1, 2.5]
 threshold: 0.3
 chat_template: chatml
+default_system_message: Be brief.
 chat_template_kwargs: {enable_thinking: false}
 mask_history: true
 source_prefix: "say: "
