@@ -94,33 +94,6 @@ func (s *exampleSet) dropDuplicates(drop bool) int {
 	})
 }
 
-// dropOverlap counts the training examples whose normalized input also occurs in a
-// validation example, and removes them if drop is set.
-func (s *exampleSet) dropOverlap(ctx context.Context, drop bool) (int, error) {
-	validation, err := s.validationInputs(ctx)
-	if err != nil {
-		return 0, err
-	}
-	return s.countAndDrop(drop, func(e entry) bool { return !e.Validation && validation[e.input()] }), nil
-}
-
-func (s exampleSet) validationInputs(ctx context.Context) (map[contentHash]bool, error) {
-	validation := map[contentHash]bool{}
-	for _, e := range s {
-		if e.Validation {
-			validation[e.input()] = true
-		}
-	}
-
-	// Scores such as similarity are symmetric: training on the pair (b, a) would reveal the score of the
-	// validation pair (a, b). So the reversed pair counts as a validation input too.
-	pairs, err := s.where(func(e entry) bool { return e.Validation && e.Type == schema.TypeRegression && e.IsPair }).load(ctx)
-	for _, x := range pairs {
-		validation[inputOf(schema.Example{Text: x.Text2, Text2: x.Text})] = true
-	}
-	return validation, err
-}
-
 // contentOf returns the hash of everything that an example trains on.
 func contentOf(x schema.Example) contentHash {
 	x = asHashed(x)
@@ -157,9 +130,14 @@ func inputOf(x schema.Example) contentHash {
 
 	h := sha256.New()
 	for _, text := range texts {
-		hashTexts(h, strings.Join(strings.Fields(strings.ToLower(norm.NFKC.String(text))), " "))
+		hashTexts(h, normalized(text))
 	}
 	return contentHash(h.Sum(nil))
+}
+
+// normalized returns a text in NFKC and in lower case, with single spaces.
+func normalized(text string) string {
+	return strings.Join(strings.Fields(strings.ToLower(norm.NFKC.String(text))), " ")
 }
 
 // asHashed prepares an example for hashing. A GRPO prompt has no answer, so the columns that its graders read, such as the

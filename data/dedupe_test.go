@@ -57,7 +57,8 @@ func TestDropOverlap(t *testing.T) {
 	} {
 		for _, drop := range []bool{false, true} {
 			r := corpusOf(completion("other", "z"), tt.train, asValidation(tt.validation))
-			n := must(r.examples.dropOverlap(t.Context(), drop))
+			must(0, r.checkOverlap(t.Context(), drop))
+			n := r.report.Overlap
 
 			left := 3
 			if drop {

@@ -155,6 +155,17 @@ func (s *exampleSet) countAndDrop(drop bool, matches func(entry) bool) (count in
 // drop removes the matching examples, and returns their number.
 func (s *exampleSet) drop(matches func(entry) bool) int { return s.countAndDrop(true, matches) }
 
+// dropAt removes the examples with the given indexes, which must be ascending.
+func (s *exampleSet) dropAt(indexes []int) {
+	kept := (*s)[:0]
+	for i, e := range *s {
+		if _, isListed := slices.BinarySearch(indexes, i); !isListed {
+			kept = append(kept, e)
+		}
+	}
+	*s = kept
+}
+
 // where returns a copy with only the matching examples.
 func (s exampleSet) where(matches func(entry) bool) (matching exampleSet) {
 	for _, e := range s {

@@ -141,7 +141,8 @@ func TestReplayGivesAwayNoGroupAndNoFuture(t *testing.T) {
 		{"c", "2020-03-01", false, false}, {"c", "2020-03-01", true, true},
 	} {
 		c.report.Split.byDate = tt.byDate
-		if must(c.leaksValidation(t.Context()))(setOf(schema.Example{Text: tt.text, SplitKey: tt.group})[0]) != tt.want {
+		replayed := setOf(schema.Example{Text: tt.text, SplitKey: tt.group})
+		if isDropped := must(c.dropLeaks(t.Context(), &replayed)) == 1; isDropped != tt.want {
 			t.Errorf("%+v", tt)
 		}
 	}
@@ -155,7 +156,7 @@ func TestFoldsKeepEqualInputsTogether(t *testing.T) {
 	}
 
 	train, validation, _ := foldOf(t, all, 1, 4, false)
-	if n := must(corpusOf(train...).CountTrained(t.Context(), validation)); n > 0 || len(validation) != 10 {
+	if n := CountTrained(must(corpusOf(train...).Trained(t.Context(), validation))); n > 0 || len(validation) != 10 {
 		t.Errorf("%d of %d validation examples are trained on", n, len(validation))
 	}
 }

@@ -13,7 +13,7 @@ import (
 // inputFormat describes how a record is turned into the model's input, so that inference can do the same. It uses the
 // column names of the first dataset. It sets only what follows from the data; settings such as source_prefix are added
 // later, when the recipe is resolved.
-func (c *Corpus) inputFormat(ctx context.Context) (_ job.InputFormat, err error) {
+func (c *Corpus) inputFormat(ctx context.Context) (job.InputFormat, error) {
 	var d job.Dataset
 	if len(c.report.Sources) > 0 {
 		d = c.report.Sources[0].Dataset
@@ -38,32 +38,9 @@ func (c *Corpus) inputFormat(ctx context.Context) (_ job.InputFormat, err error)
 		f.Text2 = d.Input[1]
 	}
 
-	if f.IsChat() {
-		chats := c.examples.where(func(e entry) bool { return e.IsChat })
-		f.System, err = chats.commonSystem(ctx, "", systemMessage)
-	}
-	if f.Template == job.AlpacaPrompt && d.FieldSystem != "" {
-		f.System, err = c.examples.commonSystem(ctx, d.FieldSystem, func(x schema.Example) string {
-			text, _ := x.Record.Fields[d.FieldSystem].(string)
-			return text
-		})
-	}
+	system, err := c.SystemMessages(ctx)
+	f.System = system.ForInference()
 	return f, err
-}
-
-// commonSystem returns the system message that all examples have, or "" if they differ. systemOf reads it from the named field, or
-// from the conversation if field is "".
-func (s exampleSet) commonSystem(ctx context.Context, field string, systemOf func(schema.Example) string) (string, error) {
-	return scan(ctx, s, "comparing the system messages", field, func(examples iter.Seq[schema.Example]) (common string) {
-		for x := range examples {
-			text := systemOf(x)
-			if text == "" || (common != "" && text != common) {
-				return ""
-			}
-			common = text
-		}
-		return common
-	})
 }
 
 // template returns the prompt style that all examples share, such as job.ChatPrompt, or "" if they share none. Plain texts
@@ -82,14 +59,6 @@ func (s exampleSet) template(d job.Dataset) string {
 		return job.InstructionPrompt
 	}
 	return job.ChatPrompt
-}
-
-// systemMessage returns the text of a conversation's system message, or "".
-func systemMessage(x schema.Example) string {
-	if x.Messages[0].Role != "system" {
-		return ""
-	}
-	return x.Messages[0].Content
 }
 
 // LacksTaskPrefix reports whether a model lists task prefixes, but the format has no source_prefix, and no prompt begins with one.

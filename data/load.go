@@ -19,6 +19,8 @@ type Corpus struct {
 	replayed exampleSet // examples of datasets with replay: true, mixed in to reduce forgetting; nil if there are none
 	report   ReadReport
 
+	trainedValidation []bool // for each validation example, whether a training example reveals it
+
 	templateWarnings []string // problems with the chat template
 	tokens           tokenStore
 }
@@ -175,11 +177,8 @@ func (c *Corpus) split(ctx context.Context, settings ReadSettings, env Env) erro
 	}
 	c.report.NotInSubset = c.examples.keepFraction(settings.TrainShare, settings.Seed)
 
-	var err error
-	if c.report.Overlap, err = c.examples.dropOverlap(ctx, settings.RemoveOverlap); err != nil {
+	if err := c.checkOverlap(ctx, settings.RemoveOverlap); err != nil {
 		return err
 	}
-	c.report.OverlapDropped = settings.RemoveOverlap
-
 	return c.report.Swapped.add(ctx, &c.examples, settings.Data)
 }

@@ -35,13 +35,22 @@ func readReplayed(
 	return examples, source, err
 }
 
-// leaksValidation returns a function that reports whether an example shares its input or split key with a validation example.
-// In a split by dates, it also reports any example that is not older than the validation set.
-func (c *Corpus) leaksValidation(ctx context.Context) (func(entry) bool, error) {
-	inputs, err := c.examples.validationInputs(ctx)
-	if err != nil {
-		return nil, err
+// dropLeaks removes the replayed examples that reveal a validation example, or share its split key, and returns their number. In a
+// split by dates, it also removes any example that is not older than the validation set.
+func (c *Corpus) dropLeaks(ctx context.Context, replayed *exampleSet) (int, error) {
+	if len(*replayed) == 0 {
+		return 0, nil
 	}
+
+	validation, err := c.Validation(ctx)
+	if err != nil {
+		return 0, err
+	}
+	found, err := replayed.overlapWith(ctx, validation)
+	if err != nil {
+		return 0, err
+	}
+	replayed.dropAt(found.Leaks)
 
 	keys := map[string]bool{}
 	oldest := ""
@@ -56,10 +65,11 @@ func (c *Corpus) leaksValidation(ctx context.Context) (func(entry) bool, error) 
 		}
 	}
 
-	return func(x entry) bool {
+	related := replayed.drop(func(x entry) bool {
 		isTooNew := c.report.Split.byDate && oldest != "" && x.SplitKey >= oldest
-		return inputs[x.input()] || keys[x.SplitKey] || isTooNew
-	}, nil
+		return keys[x.SplitKey] || isTooNew
+	})
+	return len(found.Leaks) + related, nil
 }
 
 // setReplayedAside moves the replayed examples from c.examples to c.replayed, so that they do not affect the validation
@@ -145,14 +155,13 @@ func (c *Corpus) replayRows(ctx context.Context, settings rowSettings, set int, 
 		settings.ExcessLengthStrategy = ""
 	}
 
-	leaks, err := c.leaksValidation(ctx)
+	examples := c.replayed.where(func(x entry) bool { return x.Set == set })
+	leaks, err := c.dropLeaks(ctx, &examples)
 	if err != nil {
 		return nil, Report{}, err
 	}
 
-	examples := c.replayed.where(func(x entry) bool { return x.Set == set })
-	read := ReadReport{Overlap: examples.drop(leaks), OverlapDropped: true}
-
+	read := ReadReport{Overlap: leaks, OverlapDropped: true}
 	rows, report, err := c.tokens.tokenizeRows(ctx, examples, read, settings, tok, 0)
 	if err != nil {
 		return nil, report, fmt.Errorf("datasets[%d] %s: %w", set-1, settings.Datasets[set-1].Path, err)

@@ -94,8 +94,9 @@ type ReadReport struct {
 
 	Duplicates        int // examples that repeat an earlier one of the same split
 	DuplicatesDropped bool
-	Overlap           int // training examples whose input is also in the validation set
+	Overlap           int // training examples that reveal a validation example
 	OverlapDropped    bool
+	TrainedValidation int // validation examples that the remaining training examples reveal
 }
 
 // ValueRange summarizes numbers.
@@ -105,15 +106,6 @@ type ValueRange struct{ Min, Max, Sum float64 }
 type LabelCount struct {
 	Name              string
 	Train, Validation int
-}
-
-// Overlapping returns the number of training and replayed examples whose input is in the validation set, dropped or not.
-func (r Report) Overlapping() int {
-	n := r.Overlap
-	for _, p := range r.Parts {
-		n += p.Overlap
-	}
-	return n
 }
 
 // RareClass returns the class with the fewest training examples. ok is true if the task is single-label classification

@@ -146,6 +146,8 @@ func (c *Corpus) checkUnusedKeys(spec job.Spec, encoderDecoder bool) error {
 			spec.ChatTemplate)
 	case spec.ChatTemplateKwargs != "" && !hasChats:
 		return errors.New("chat_template_kwargs: only conversations (type messages or sharegpt) use them, and the data has none")
+	case spec.DefaultSystemMessage != "" && !hasChats:
+		return errors.New("default_system_message: only conversations have a system message; to train on such, set chat_template")
 	case spec.PackingStrategy == job.Wrapped && slices.ContainsFunc(c.examples, isNotText):
 		return fmt.Errorf("packing_strategy: %s; only texts (type completion) can be concatenated and split anywhere", job.Wrapped)
 	case spec.MaskHistory && !hasChats:

@@ -11,41 +11,122 @@ import (
 	"carillon/data/schema"
 )
 
-// CountTrained returns how many of the given examples are among the training or replayed examples, even in another format.
-func (c *Corpus) CountTrained(ctx context.Context, examples []schema.Example) (n int, _ error) {
+// This file defines when a model "was trained on" an example that it is scored on. A training example reveals a scored one if
+//   - both have the same input, or are read from equal records;
+//   - the scored one's questions and answers are those with which the training example begins, in any format;
+//   - they are plain texts, and over a quarter of the scored one's lines are in the training data.
+
+// overlap says which examples of two sets reveal each other.
+type overlap struct {
+	Trained []bool // for each scored example, whether a training example reveals it
+	Leaks   []int  // the indexes of the training examples that reveal any, in ascending order
+}
+
+// Trained reports for each example whether the job trains on it, also as replayed data or in another format.
+func (c *Corpus) Trained(ctx context.Context, examples []schema.Example) ([]bool, error) {
+	replayed := slices.Clone(c.replayed)
+	if _, err := c.dropLeaks(ctx, &replayed); err != nil {
+		return nil, err
+	}
+
+	found, err := slices.Concat(c.examples, replayed).overlapWith(ctx, examples)
+	return found.Trained, err
+}
+
+// TrainedValidation is Trained for the examples that Validation returns.
+func (c *Corpus) TrainedValidation() []bool { return slices.Clone(c.trainedValidation) }
+
+// checkOverlap finds the training examples that reveal a validation example, and removes them if drop is set.
+func (c *Corpus) checkOverlap(ctx context.Context, drop bool) error {
+	validation, err := c.Validation(ctx)
+	if err != nil {
+		return err
+	}
+	found, err := c.examples.overlapWith(ctx, validation)
+	if err != nil {
+		return err
+	}
+
+	if drop {
+		c.examples.dropAt(found.Leaks)
+		clear(found.Trained)
+	}
+
+	c.trainedValidation = found.Trained
+	c.report.Overlap = len(found.Leaks)
+	c.report.OverlapDropped = drop
+	c.report.TrainedValidation = CountTrained(found.Trained)
+	return nil
+}
+
+// CountTrained returns the number of examples that a result of Corpus.Trained marks.
+func CountTrained(trained []bool) (n int) {
+	for _, isTrained := range trained {
+		if isTrained {
+			n++
+		}
+	}
+	return n
+}
+
+// overlapWith compares the set's training examples with the scored ones.
+func (s exampleSet) overlapWith(ctx context.Context, scored []schema.Example) (overlap, error) {
+	if len(scored) == 0 {
+		return overlap{}, nil
+	}
+
 	asked := map[contentHash]bool{}
-	for _, x := range examples {
-		for _, h := range slices.Concat(formsOf(x), linesOf(x)) {
+	for _, x := range scored {
+		for _, h := range slices.Concat(askedForms(x), linesOf(x)) {
 			asked[h] = true
 		}
 	}
 
-	times, err := c.withReplayed().countInTraining(ctx, asked)
+	holders, err := s.findInTraining(ctx, asked)
 	if err != nil {
-		return 0, err
+		return overlap{}, err
 	}
 
+	found := overlap{Trained: make([]bool, len(scored))}
+	revealing := map[contentHash]bool{}
+	for i, x := range scored {
+		for _, h := range revealedParts(x, holders) {
+			found.Trained[i] = true
+			revealing[h] = true
+		}
+	}
+
+	for h := range revealing {
+		found.Leaks = append(found.Leaks, holders[h]...)
+	}
+	slices.Sort(found.Leaks)
+	found.Leaks = slices.Compact(found.Leaks)
+	return found, nil
+}
+
+// revealedParts returns the forms and lines by which x counts as trained on. holders has the training examples of each.
+func revealedParts(x schema.Example, holders map[contentHash][]int) []contentHash {
 	// Different texts share some lines, such as a copyright notice, or the start of a prompt.
 	const maxRepeats = 2
-	isBoilerplate := func(h contentHash) bool { return times[h] > maxRepeats }
-	isTrained := func(h contentHash) bool { return times[h] > 0 }
 
 	// A plain text may have been cut into chunks at other places for training, so it also counts if enough of its lines were
 	// trained on. The share is a judgment: it is above that of a quoted sentence, and below that of a chunk that is shifted by half.
 	const maxTrainedShare = 0.25
 
-	for _, x := range examples {
-		lines := slices.DeleteFunc(linesOf(x), isBoilerplate)
-		trainedLines := len(lines) - len(slices.DeleteFunc(lines, isTrained))
-		if slices.ContainsFunc(formsOf(x), isTrained) || float64(trainedLines) > maxTrainedShare*float64(len(lines)) {
-			n++
-		}
+	isBoilerplate := func(h contentHash) bool { return len(holders[h]) > maxRepeats }
+	isNew := func(h contentHash) bool { return len(holders[h]) == 0 }
+
+	parts := slices.DeleteFunc(askedForms(x), isNew)
+	lines := slices.DeleteFunc(linesOf(x), isBoilerplate)
+	trainedLines := slices.DeleteFunc(slices.Clone(lines), isNew)
+	if float64(len(trainedLines)) > maxTrainedShare*float64(len(lines)) {
+		parts = append(parts, trainedLines...)
 	}
-	return n, nil
+	return parts
 }
 
-// countInTraining counts how often the training examples have each of some forms and lines.
-func (s exampleSet) countInTraining(ctx context.Context, asked map[contentHash]bool) (map[contentHash]int, error) {
+// findInTraining returns the indexes of the training examples that have each of some forms and lines.
+func (s exampleSet) findInTraining(ctx context.Context, asked map[contentHash]bool) (map[contentHash][]int, error) {
 	const what = "looking for examples that are trained on"
 
 	findAsked := func(i int) ([]contentHash, error) {
@@ -58,37 +139,71 @@ func (s exampleSet) countInTraining(ctx context.Context, asked map[contentHash]b
 			return nil, err
 		}
 
-		hashes := slices.Concat([]contentHash{s[i].input()}, otherFormsOf(x), linesOf(x))
+		hashes := slices.Concat([]contentHash{s[i].input()}, recordForm(x), dialogueForms(x), linesOf(x))
 		return slices.DeleteFunc(hashes, func(h contentHash) bool { return !asked[h] }), nil
 	}
 
 	sorted := slices.SortedFunc(maps.Keys(asked), contentHash.compare)
-	return cached(s, what, sorted, func() (map[contentHash]int, error) {
-		times := map[contentHash]int{}
+	return cached(s, what, sorted, func() (map[contentHash][]int, error) {
+		holders := map[contentHash][]int{}
 		err := inParallel(ctx, len(s), findAsked, func(i int, found []contentHash) error {
 			s.showProgress(what, i)
 			for _, h := range found {
-				times[h]++
+				holders[h] = append(holders[h], i)
 			}
 			return nil
 		})
-		return times, err
+		return holders, err
 	})
 }
 
-// formsOf returns hashes of an example's input, of its record, and of its question and answer without a prompt format.
-func formsOf(x schema.Example) []contentHash { return append(otherFormsOf(x), inputOf(x)) }
+// askedForms returns the hashes under which a scored example is looked up.
+func askedForms(x schema.Example) []contentHash {
+	forms := append(recordForm(x), inputOf(x))
 
-func otherFormsOf(x schema.Example) (forms []contentHash) {
-	if x.Record.Fields != nil {
-		h := sha256.New()
-		fmt.Fprint(h, x.Record.Fields) // A map is printed in the order of its keys.
-		forms = append(forms, contentHash(h.Sum(nil)))
+	// A greeting that two conversations begin with does not make them the same, so only the whole one is looked up.
+	if dialogue := dialogueForms(x); dialogue != nil {
+		forms = append(forms, dialogue[len(dialogue)-1])
 	}
 
-	// The last turn of a longer conversation, such as "Thanks", does not identify it.
-	if _, earlier, answer, ok := x.Question(); ok && len(earlier.Messages) <= 2 {
-		forms = append(forms, inputOf(schema.Example{Prompt: x.Given(), Text2: answer}))
+	// A score such as a similarity is symmetric, so training on the pair (b, a) reveals that of (a, b).
+	if x.Type == schema.TypeRegression && x.Text2 != "" {
+		forms = append(forms, inputOf(schema.Example{Text: x.Text2, Text2: x.Text}))
+	}
+	return forms
+}
+
+// recordForm returns the hash of the record that an example was read from, if it has one. A chunk of a text has none of its own.
+func recordForm(x schema.Example) []contentHash {
+	if x.Record.Fields == nil || x.Type == schema.TypeText {
+		return nil
+	}
+
+	h := sha256.New()
+	fmt.Fprint(h, x.Record.Fields) // A map is printed in the order of its keys.
+	return []contentHash{contentHash(h.Sum(nil))}
+}
+
+// dialogueForms returns a hash for each answer with a loss. It covers the questions and answers up to there, without a system
+// message or a prompt format.
+func dialogueForms(x schema.Example) (forms []contentHash) {
+	h := sha256.New()
+
+	if x.Messages == nil {
+		if _, _, answer, ok := x.Question(); ok {
+			hashTexts(h, normalized(x.Given()), normalized(answer))
+			forms = append(forms, contentHash(h.Sum(nil)))
+		}
+		return forms
+	}
+
+	for i, m := range x.Messages {
+		if m.Role != "system" {
+			hashTexts(h, normalized(m.Text()))
+		}
+		if m.Role == "assistant" && m.HasLoss() && i > 0 {
+			forms = append(forms, contentHash(h.Sum(nil)))
+		}
 	}
 	return forms
 }

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -21,10 +22,33 @@ func TestATrainedExampleIsFoundInAnotherFormat(t *testing.T) {
 	}
 
 	c := corpusOf(text("abcd"), text("zu"), text("zv"), text("zw"), schema.Example{Prompt: "Is it loud?", Completion: " Yes."})
-	if n := must(c.CountTrained(t.Context(), []schema.Example{text("cdef"), conversation("Is it loud?")})); n != 2 {
+	if n := CountTrained(must(c.Trained(t.Context(), []schema.Example{text("cdef"), conversation("Is it loud?")}))); n != 2 {
 		t.Errorf("%d of 2 trained examples are found", n)
 	}
-	if n := must(c.CountTrained(t.Context(), []schema.Example{text("defgh"), text("zx"), conversation("Is it old?")})); n != 0 {
+
+	others := []schema.Example{text("defgh"), text("zx"), conversation("Is it old?")}
+	if n := CountTrained(must(c.Trained(t.Context(), others))); n != 0 {
 		t.Errorf("%d new examples count as trained", n)
+	}
+}
+
+func TestAConversationRevealsItsBeginnings(t *testing.T) {
+	conversation := func(system string, texts ...string) schema.Example {
+		var messages []chat.Message
+		for i, text := range texts {
+			messages = append(messages, chat.Message{Role: []string{"user", "assistant"}[i%2], Content: text})
+		}
+		return schema.Example{Type: schema.TypeMessages, Messages: chat.WithSystem(system, messages)}
+	}
+
+	c := corpusOf(conversation("Be brief.", "Hi", "Hello.", "Is it loud?", "Yes.", "Thanks", "Welcome."))
+	got := must(c.Trained(t.Context(), []schema.Example{
+		conversation("", "Hi", "Hello."),
+		conversation("Be kind.", "hi", "Hello.", "Is it loud?", "Yes."),
+		conversation("Be brief.", "Hi", "Hello.", "Is it old?", "Yes."),
+		conversation("", "Thanks", "Welcome."),
+	}))
+	if want := []bool{true, true, false, false}; !slices.Equal(got, want) {
+		t.Errorf("trained: %v; want %v", got, want)
 	}
 }

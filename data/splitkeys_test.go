@@ -98,12 +98,13 @@ func TestTooFewValidationGroupsAreReported(t *testing.T) {
 
 func TestAMirroredScoredPairIsOverlap(t *testing.T) {
 	for typ, want := range map[string]int{schema.TypeRegression: 1, schema.TypeClassification: 0} {
-		examples := setOf(
+		c := corpusOf(
 			schema.Example{Type: typ, Text: "a", Text2: "b"},
 			schema.Example{Type: typ, Text: "b", Text2: "a", Validation: true},
 		)
 
-		if got := must(examples.dropOverlap(t.Context(), false)); got != want {
+		must(0, c.checkOverlap(t.Context(), false))
+		if got := c.report.Overlap; got != want {
 			t.Errorf("%s: overlap %d, want %d", typ, got, want)
 		}
 	}

@@ -84,13 +84,20 @@ func (s *Swapped) makeCopies(ctx context.Context, examples exampleSet, lists *sw
 	return copies, copies.addHashes(ctx)
 }
 
-// addCopies appends the copies to examples. It skips a copy whose input is in the validation set. If dedupe is set, it also
+// addCopies appends the copies to examples. It skips a copy that reveals a validation example. If dedupe is set, it also
 // skips duplicates.
 func (s *Swapped) addCopies(ctx context.Context, examples *exampleSet, copies exampleSet, dedupe bool) error {
-	validation, err := examples.validationInputs(ctx)
+	validation, err := examples.where(isValidation).load(ctx)
 	if err != nil {
 		return err
 	}
+	found, err := copies.overlapWith(ctx, validation)
+	if err != nil {
+		return err
+	}
+
+	copies.dropAt(found.Leaks)
+	s.Validation = len(found.Leaks)
 
 	trained := map[contentHash]bool{}
 	for _, e := range *examples {
@@ -98,16 +105,14 @@ func (s *Swapped) addCopies(ctx context.Context, examples *exampleSet, copies ex
 	}
 
 	for _, e := range copies {
-		switch {
-		case validation[e.input()]:
-			s.Validation++
-		case dedupe && trained[e.content()]:
+		if dedupe && trained[e.content()] {
 			s.Duplicates++
-		default:
-			s.Copies++
-			*examples = append(*examples, e)
-			trained[e.content()] = true
+			continue
 		}
+
+		s.Copies++
+		*examples = append(*examples, e)
+		trained[e.content()] = true
 	}
 	return nil
 }

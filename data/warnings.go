@@ -8,6 +8,7 @@ import (
 	"carillon/data/guess"
 	"carillon/job"
 	"carillon/job/recipe"
+	"carillon/job/tasks"
 )
 
 // Warnings returns what a user should know before training, one sentence each.
@@ -29,6 +30,9 @@ func (r Report) Warnings() []string {
 	date := r.dateColumn()
 	warn(r.Split.AtRandom && date != "",
 		"the records have dates, but the validation set is drawn at random; if the model is for later records, set split_by: %s", date)
+
+	warn(r.TrainedValidation > 0, "the training data has %s of the validation set, so the scores will be optimistic: "+
+		"set remove_overlap: true", plural(r.TrainedValidation, "example"))
 
 	out = append(out, r.Split.warnings()...)
 	out = append(out, r.describeTask().warnings...)
@@ -111,7 +115,9 @@ func (r Report) lessTooLong() string {
 	if r.SequenceLen == r.ContextLength {
 		return "that is the base model's limit, so shorten or split them, or use another model"
 	}
-	if r.Truncates || !recipe.Accepts(r.Task, "excess_length_strategy") {
+
+	// A decoder's example ends with its answer, which truncation would remove.
+	if r.Truncates || r.Task == tasks.CausalLM || !recipe.Accepts(r.Task, "excess_length_strategy") {
 		return "raise it, or shorten them" + r.whyNotTruncated()
 	}
 	return "raise it, or set excess_length_strategy"

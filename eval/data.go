@@ -29,6 +29,9 @@ type Data struct {
 	// task and the labels are set if the data comes from a recipe.
 	settings model.Settings
 
+	// trained marks the examples that the model was trained on for which a Source has read them.
+	trained []bool
+
 	baseline string // the column with a baseline's predictions, or ""
 	metric   string // the main metric to report, or "" to use the main metric of the model's run
 	limit    int    // the number of examples to measure, or 0 for all

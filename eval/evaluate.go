@@ -43,6 +43,9 @@ type Options struct {
 	FeatureCache string
 	// FitThreshold tunes a classifier's decision threshold on a validation set, unless the recipe sets the threshold.
 	FitThreshold bool
+	// Trained marks the examples that the model was trained on, which its scores then count. It may be nil.
+	Trained []bool
+
 	// CrossFit avoids optimistic scores if the model's decision threshold was tuned on this same validation set.
 	// Each record is then classified with a threshold that was tuned without that record.
 	CrossFit bool
@@ -99,6 +102,9 @@ func EvaluateData(ctx context.Context, m *predict.Model, d *Data, options Option
 		Unlabeled:  d.unlabeled,
 		scoring:    d.settingsFor(m.Task).Scoring,
 		atStepZero: m.AtStepZero,
+	}
+	for i, isTrained := range options.Trained {
+		r.Outcomes[i].Trained = isTrained
 	}
 	if m.Task == tasks.Seq2SeqLM {
 		r.lacksPrefix = data.LacksTaskPrefix(model.TaskPrefixes(m.Dir), m.Input, slices.Values(d.Examples))

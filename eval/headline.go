@@ -1,8 +1,12 @@
 package eval
 
 import (
+	"cmp"
+	"maps"
 	"math"
+	"slices"
 
+	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/predict"
@@ -80,6 +84,7 @@ func (r *Result) Headline(m metrics.Metric) (h metrics.Headline, ok bool) {
 	examples, clusters := sampleSize(r, m)
 	h.Metric = m.Key
 	h.Examples = examples
+	h.Trained = r.countTrained(m)
 	if clusters < examples {
 		h.Groups = clusters
 	}
@@ -107,7 +112,27 @@ func (r *Result) Headline(m metrics.Metric) (h metrics.Headline, ok bool) {
 	case h.Standing == metrics.Better && gain < 0:
 		h.Standing = ""
 	}
+
+	if h.Standing == metrics.Unclear && r.Task == tasks.SeqCls {
+		h.RareClass, h.RareExamples = r.rareClass()
+	}
 	return h, true
+}
+
+// rareClass returns the class with the fewest measured examples, and their number, if job.IsRare says that it is rare.
+func (r *Result) rareClass() (name string, examples int) {
+	counts := map[string]int{}
+	for _, o := range r.measured() {
+		counts[o.Example.Label]++
+	}
+
+	classes := slices.Sorted(maps.Keys(counts))
+	bySize := func(a, b string) int { return cmp.Compare(counts[a], counts[b]) }
+	rarest := slices.MinFunc(classes, bySize)
+	if !job.IsRare(counts[rarest], counts[slices.MaxFunc(classes, bySize)]) {
+		return "", 0
+	}
+	return rarest, counts[rarest]
 }
 
 // minGain is the smallest relative improvement of a loss that counts as being ahead of the baseline.

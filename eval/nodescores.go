@@ -12,6 +12,7 @@ import (
 type NodeLosses struct {
 	Task          tasks.Task
 	Examples      int
+	Trained       int     // the examples that the model was trained on
 	Before, After float64 // in nats per token, at step 0 and at the exported step
 
 	// Start is what the model of step 0 equals: metrics.Untuned, metrics.InitFrom, or metrics.Trivial for neither.
@@ -35,6 +36,7 @@ func (l NodeLosses) Scores() (after, before metrics.Scores) {
 	}.Decided()
 
 	headline := after.Main()
+	headline.Trained = l.Trained
 	headline.Baseline = c.Name
 	headline.BaselineValue = l.Before
 

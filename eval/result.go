@@ -14,6 +14,7 @@ import (
 // Outcome is the result of evaluating one record.
 type Outcome struct {
 	Example schema.Example
+	Trained bool // whether the model was trained on the example
 
 	// LeftOut says why the record was not measured. If it is set, the fields below are empty.
 	LeftOut string
@@ -98,6 +99,25 @@ func (r *Result) measured() (all []*Outcome) {
 		}
 	}
 	return all
+}
+
+// countTrained returns the number of examples that the model was trained on, among those that a metric is measured on.
+func (r *Result) countTrained(m metrics.Metric) (n int) {
+	if m.OfAnswers {
+		for _, answers := range r.Answered() {
+			if slices.ContainsFunc(answers, func(o *Outcome) bool { return o.Trained }) {
+				n++
+			}
+		}
+		return n
+	}
+
+	for _, o := range r.measured() {
+		if o.Trained {
+			n++
+		}
+	}
+	return n
 }
 
 // examples returns the examples of the outcomes whose LeftOut is empty.

@@ -130,7 +130,10 @@ func (s *Source) Read(ctx context.Context, m *predict.Model) (*Data, error) {
 	}
 
 	s.warnOfUnusedKeys(m, d)
-	for _, text := range lineage.Leaks(ctx, s.env, m.Dir, d.Examples) {
+
+	leaks := lineage.FindLeaks(ctx, s.env, m.Dir, d.Examples)
+	d.trained = leaks.Trained
+	for _, text := range leaks.Warnings {
 		s.env.Emit(run.Warning{Text: text})
 	}
 	return d, nil

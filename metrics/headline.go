@@ -13,10 +13,15 @@ import (
 type Headline struct {
 	Metric string `json:"metric"`
 	Estimate
-	Examples int       `json:"examples"`         // the number of examples, or of generated answers, that were scored
-	Right    *int      `json:"right,omitempty"`  // the number of right predictions, if the metric is a classifier's accuracy
-	Groups   int       `json:"groups,omitempty"` // the number of sets of correlated examples; 0 if all are independent
-	Seeds    []float64 `json:"seeds,omitempty"`  // the score for each seed, if Value is their mean
+	Examples int       `json:"examples"`          // the number of examples, or of generated answers, that were scored
+	Trained  int       `json:"trained,omitempty"` // those of them that the model was trained on
+	Right    *int      `json:"right,omitempty"`   // the number of right predictions, if the metric is a classifier's accuracy
+	Groups   int       `json:"groups,omitempty"`  // the number of sets of correlated examples; 0 if all are independent
+	Seeds    []float64 `json:"seeds,omitempty"`   // the score for each seed, if Value is their mean
+
+	// RareClass is a classifier's class with the fewest examples, if they are too few for a verdict. RareExamples is their number.
+	RareClass    string `json:"rare_class,omitempty"`
+	RareExamples int    `json:"rare_examples,omitempty"`
 
 	Baseline      string  `json:"baseline,omitempty"` // a description such as `always answering "yes"`; "" without a baseline
 	BaselineValue float64 `json:"baseline_value"`
@@ -57,6 +62,9 @@ func (h Headline) String() string {
 
 	m := Named(h.Metric)
 	facts := []string{h.sample()}
+	if h.Trained > 0 {
+		facts = append(facts, h.Leak())
+	}
 	if h.Seeds != nil {
 		facts = append(facts, fmt.Sprintf("mean of %d seeds", len(h.Seeds)))
 	}
@@ -69,6 +77,14 @@ func (h Headline) String() string {
 		line += fmt.Sprintf("; %s gives %s", h.Baseline, m.Format(h.BaselineValue))
 	}
 	return line
+}
+
+// Leak says how many of the scored examples the model was trained on, or returns "" if there are none.
+func (h Headline) Leak() string {
+	if h.Trained == 0 {
+		return ""
+	}
+	return fmt.Sprintf("optimistic, because the model was trained on %d of them", h.Trained)
 }
 
 // sample describes what the score was measured on, such as "57 of 60 examples right".
@@ -107,6 +123,10 @@ func (h Headline) Doubt() string {
 	evidence := h.examples()
 	if h.Groups > 0 {
 		evidence = english.Plural(h.Groups, "group", "") + " of examples"
+	}
+
+	if h.RareClass != "" {
+		evidence += fmt.Sprintf(", only %d of them of the class %q", h.RareExamples, h.RareClass)
 	}
 
 	var reason string

@@ -258,6 +258,9 @@ func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 	}
 
 	switch {
+	case p.Spec.HasValidation() && p.Report().Validation == 0 && p.Report().Dropped > 0:
+		return fmt.Errorf("every validation example is longer than sequence_len %d, and is dropped; raise it, or set val_set_size: 0",
+			p.Spec.SequenceLen)
 	case p.Spec.LoadBestModelAtEnd && p.Report().Validation == 0:
 		return errors.New("load_best_model_at_end: true needs validation examples; set val_set_size or test_datasets")
 	case p.Recipe.Has("max_loss_increase") && p.Spec.MaxLossIncrease > 0 && p.Spec.HasValidation() && p.Report().Validation == 0:
@@ -265,6 +268,14 @@ func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 	case p.Spec.IsFitted() && p.Report().Train < linear.Folds:
 		return fmt.Errorf("%d training examples; method %s needs at least %d, for cross-validation",
 			p.Report().Train, p.Spec.Method, linear.Folds)
+	}
+
+	if tok.LowercasesCasedVocabulary() {
+		p.warn("the texts are lowercased, as in transformers, although the base model's vocabulary is cased; " +
+			`to keep the case, write {"do_lower_case": false} into tokenizer_config.json in a copy of the model`)
+	}
+	if err := p.checkNotRendered(ctx, tok); err != nil {
+		return err
 	}
 	return p.checkAddedTokens(ctx, env, tok)
 }

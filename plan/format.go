@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"carillon/data"
 	"carillon/data/chat"
+	"carillon/data/schema"
 	"carillon/export"
 	"carillon/internal/tokenizer"
 	"carillon/job/tasks"
@@ -53,10 +55,52 @@ func (p *Plan) noteFormat(ctx context.Context) error {
 			"set source_prefix to one of them, or to your own for a new task", prefixes))
 	}
 
-	if system := p.Spec.Input.System; system != p.facts.Data.Format.System {
+	return p.noteSystemMessage(ctx, start)
+}
+
+// noteSystemMessage says which system message applies at inference, unless the recipe says so. start names the model that the job
+// starts from.
+func (p *Plan) noteSystemMessage(ctx context.Context, start string) error {
+	found, err := p.corpus.SystemMessages(ctx)
+	if err != nil || p.Spec.DefaultSystemMessage != "" {
+		return err
+	}
+
+	switch system := p.Spec.Input.System; {
+	case system != found.ForInference():
 		p.notes = append(p.notes, fmt.Sprintf("conversations without a system message get that of %s: %.60q", start, system))
+	case system != "":
+		p.notes = append(p.notes, fmt.Sprintf("at inference, a prompt without a system message gets that of %d of the %d records: %.60q",
+			found.Count, found.Prompts, system))
+	case found.WithSystem > 0:
+		p.notes = append(p.notes, fmt.Sprintf("inference adds no system message, because the most common one is in only %d of the %d "+
+			"records; send one with each prompt, or set default_system_message", found.Count, found.Prompts))
 	}
 	return nil
+}
+
+// checkNotRendered returns an error if the plain texts are conversations to which the chat template has already been applied. If the
+// recipe names the dataset's type, it only warns.
+func (p *Plan) checkNotRendered(ctx context.Context, tok *tokenizer.Tokenizer) error {
+	template, err := chat.OpenFormat(p.Spec.Input, tok)
+	if err != nil || p.Spec.TaskType != tasks.CausalLM {
+		return nil //nolint:nilerr // A model without a chat template has no format to recognize.
+	}
+
+	from, i, err := p.corpus.RenderedConversation(ctx, template)
+	if from == "" {
+		return err
+	}
+
+	problem := from + ": the text is a conversation in the format of the chat template, but is trained as plain text: " +
+		"the questions have a loss too, and predict and serve do not apply the template"
+
+	written := p.Recipe.Spec()
+	if slices.Concat(written.Datasets, written.TestDatasets)[i].Type != "" {
+		p.warn(problem + " unless you pass --chat")
+		return nil
+	}
+	return fmt.Errorf("%s; use the column with the messages instead, or set the dataset's type: %s", problem, schema.TypeText)
 }
 
 // hasUntrainedEnd reports whether the chat template ends a turn with a token, such as <|im_end|>, that the base model

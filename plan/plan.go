@@ -52,6 +52,7 @@ type Plan struct {
 	weightsOptional bool            // whether missing base weights are only a warning, as in MakePreview
 	parent          *lineage.Parent // nil unless the plan is that of a new fork
 	forks           []run.Fork      // the forks that lead to it
+	leaks           lineage.Leaks   // the validation examples that earlier runs have trained on
 	noWeights       error           // the error for missing base weights, or nil if they exist
 	corpus          *data.Corpus    // nil until the data is read
 	tokenized       *data.Tokenized
@@ -262,7 +263,7 @@ func (p *Plan) locate(ctx context.Context, env run.Env) (err error) {
 }
 
 // readAdapter reads the configuration of the adapter that init_from names, if any.
-func (p *Plan) readAdapter(context.Context, run.Env) error {
+func (p *Plan) readAdapter(_ context.Context, env run.Env) error {
 	if p.Spec.InitFrom == "" {
 		return nil
 	}
@@ -272,6 +273,10 @@ func (p *Plan) readAdapter(context.Context, run.Env) error {
 	}
 
 	info, _, err := export.OpenInitFrom(p.Spec.Tuning, p.Spec.BaseModel)
+	if warning := info.OtherBaseWarning(p.Spec.BaseModel); warning != "" && err == nil {
+		env.Emit(run.Warning{Text: "init_from: " + warning})
+	}
+
 	p.facts.Adapter.Tuning = &info.Tuning
 	p.facts.Adapter.Pooling = info.Pooling
 	p.facts.Adapter.HasHead = info.TaskType.HasHead()

@@ -55,6 +55,11 @@ func (f frame) encloses(m Message) bool {
 	return false
 }
 
+// HasRendered reports whether a plain text is a conversation in the format of this template.
+func (c *Template) HasRendered(text string) bool {
+	return c.frame.encloses(Message{Role: "user", Content: text})
+}
+
 // withoutEnds strips a trailing end-of-turn token from each answer, because the template will append its own.
 func (f frame) withoutEnds(messages []Message) []Message {
 	messages = slices.Clone(messages)

@@ -115,6 +115,9 @@ func (p *rowParser) textOrEmpty(key string) string {
 	switch {
 	case !isValid && len(items) > 0 && records.Text(items[0]) != "" && !slices.Contains(outputKeys, key):
 		p.fail("field %q is %s, expected a string: to join its items, set template: \"{%[1]s}\"", p.fields[key], records.Describe(value))
+	case records.IsObject(value) && slices.Contains(outputKeys, key):
+		p.fail("field %q is %s, expected a string: to teach the model to answer with JSON, store the JSON text, as json.dumps writes it",
+			p.fields[key], records.Describe(value))
 	case !isValid:
 		p.fail("field %q is %s, expected a string", p.fields[key], records.Describe(value))
 	case len(items) > 1:

@@ -51,7 +51,7 @@ func (j Job) Evaluate(ctx context.Context) error {
 		r.ValidationLoss = evaluations[e.exportedStep()].EvalLoss
 	}
 	if losses, known := e.nodeLosses(); known && r.Scores == nil {
-		e.takeNodeScores(losses)
+		e.takeNodeScores(ctx, losses)
 	}
 
 	e.ensureThreshold(ctx)
@@ -107,6 +107,7 @@ func (e *evaluator) evaluateModel(ctx context.Context, m *predict.Model) error {
 
 	options := e.evalOptions()
 	options.FitThreshold = true
+	options.Trained = kept.trained
 	result, err := eval.EvaluateData(ctx, m, d, options)
 	if err != nil {
 		return err
@@ -208,7 +209,7 @@ func (e *evaluator) score(ctx context.Context, m *predict.Model, d *eval.Data, r
 
 	r.Scores = e.scoresOf(result)
 	if losses, known := e.nodeLosses(); known && result.Sampled && e.Spec.StartsUnchanged() {
-		e.takeNodeScores(losses)
+		e.takeNodeScores(ctx, losses)
 	}
 
 	if e.SavePredictions {

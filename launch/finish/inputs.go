@@ -46,6 +46,7 @@ func ReadFiles(ctx context.Context, env run.Env, spec job.Spec) (Files, error) {
 type Examples struct {
 	validation     *eval.Data
 	validationErr  error            // why validation could not be built
+	trained        []bool           // for each validation example, whether the model was trained on it
 	trainingSample []schema.Example // what the baselines are fitted to
 	trainedOn      []int            // for each file of the recipe key watch, how many of its records were trained on
 
@@ -71,12 +72,16 @@ func KeepExamples(ctx context.Context, env run.Env, p *plan.Plan, spec job.Spec,
 	}
 	kept.validation, kept.validationErr = eval.Validation(ctx, corpus, spec)
 
+	if kept.trained, err = p.TrainedValidation(ctx, env); err != nil {
+		return nil, err
+	}
+
 	for _, d := range files.watched {
-		n, err := corpus.CountTrained(ctx, d.Examples)
+		trained, err := corpus.Trained(ctx, d.Examples)
 		if err != nil {
 			return nil, err
 		}
-		kept.trainedOn = append(kept.trainedOn, n)
+		kept.trainedOn = append(kept.trainedOn, data.CountTrained(trained))
 	}
 	return kept, ctx.Err()
 }

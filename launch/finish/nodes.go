@@ -10,6 +10,7 @@ import (
 	"carillon/metrics"
 	"carillon/run"
 	"carillon/run/report"
+	"carillon/shard"
 	"carillon/train"
 )
 
@@ -41,7 +42,16 @@ func (e *evaluator) nodeLosses() (losses eval.NodeLosses, ok bool) {
 }
 
 // takeNodeScores makes the nodes' losses the run's scores.
-func (e *evaluator) takeNodeScores(losses eval.NodeLosses) {
+func (e *evaluator) takeNodeScores(ctx context.Context, losses eval.NodeLosses) {
+	// A job that was resumed without its data files has only the warning of its start.
+	if kept, err := e.Examples(ctx); err == nil {
+		for k := range min(losses.Examples, len(kept.trained)) {
+			if kept.trained[shard.EvalOrder(k, len(kept.trained))] {
+				losses.Trained++
+			}
+		}
+	}
+
 	after, before := losses.Scores()
 
 	e.Run.Scores = &after

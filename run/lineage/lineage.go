@@ -47,7 +47,7 @@ func Inherit(r recipe.Recipe) (_ recipe.Recipe, inherited []string, _ error) {
 		changes = append(changes, "init_from="+result)
 	}
 
-	// Leaks warns if the run's recipe cannot be read.
+	// FindLeaks warns if the run's recipe cannot be read.
 	if settings, err := parent.Settings(); err == nil {
 		inherited = splitOf(settings.Spec(), r)
 	}
@@ -94,30 +94,39 @@ func runOf(model string) *run.Run {
 	return run.Around(model)
 }
 
-// Leaks returns a warning for each run that was, or may have been, trained on some of the examples: the run of the given model, and
-// all runs before it. It also warns of a fine-tuned model without a run.
-func Leaks(ctx context.Context, env run.Env, model string, examples []schema.Example) []string {
-	s := search{env: env, examples: examples}
-	s.check(ctx, model)
-	return s.warnings
+// Leaks says which of some examples a model was trained on.
+type Leaks struct {
+	Trained  []bool   // for each example, whether any run has trained on it
+	Warnings []string // one for each run that was, or may have been, trained on some, and for a fine-tuned model without a run
 }
 
-// LeaksBefore is like Leaks for the models that a job starts from.
-func LeaksBefore(ctx context.Context, env run.Env, spec job.Spec, examples []schema.Example) []string {
-	s := search{env: env, examples: examples}
+// FindLeaks looks for examples in the data of the given model's run, and of all runs before it.
+func FindLeaks(ctx context.Context, env run.Env, model string, examples []schema.Example) Leaks {
+	s := newSearch(env, examples)
+	s.check(ctx, model)
+	return s.Leaks
+}
+
+// FindLeaksBefore is like FindLeaks for the models that a job starts from.
+func FindLeaksBefore(ctx context.Context, env run.Env, spec job.Spec, examples []schema.Example) Leaks {
+	s := newSearch(env, examples)
 	s.checkParents(ctx, spec)
-	return s.warnings
+	return s.Leaks
 }
 
 type search struct {
+	Leaks
 	env      run.Env
 	examples []schema.Example
 	seen     []string // the identities of the runs that were checked
-	warnings []string
+}
+
+func newSearch(env run.Env, examples []schema.Example) *search {
+	return &search{env: env, examples: examples, Leaks: Leaks{Trained: make([]bool, len(examples))}}
 }
 
 func (s *search) warn(format string, args ...any) {
-	s.warnings = append(s.warnings, fmt.Sprintf(format, args...))
+	s.Warnings = append(s.Warnings, fmt.Sprintf(format, args...))
 }
 
 const mayHaveLeaked = "%s may have been trained on the examples that are scored: %v"
@@ -162,32 +171,37 @@ func (s *search) checkRun(ctx context.Context, r *run.Run) {
 		return
 	}
 
-	switch trained, err := countTrained(ctx, s.env, r, settings.Spec(), s.examples); {
-	case err != nil:
+	trained, err := trainedIn(ctx, s.env, r, settings.Spec(), s.examples)
+	if err != nil {
 		s.warn(mayHaveLeaked, r.Dir, err)
-	case trained > 0:
+	}
+	if n := data.CountTrained(trained); n > 0 {
 		s.warn("%s was trained on %d of the %d examples that are scored, so the scores are optimistic: "+
-			"use its validation set, or new records", r.Dir, trained, len(s.examples))
+			"use its validation set, or new records", r.Dir, n, len(s.examples))
+	}
+
+	for i, isTrained := range trained {
+		s.Trained[i] = s.Trained[i] || isTrained
 	}
 	s.checkParents(ctx, settings.Spec())
 }
 
-func countTrained(ctx context.Context, env run.Env, r *run.Run, spec job.Spec, examples []schema.Example) (int, error) {
+func trainedIn(ctx context.Context, env run.Env, r *run.Run, spec job.Spec, examples []schema.Example) ([]bool, error) {
 	env.Offline = true
 	corpus, err := data.Load(ctx, spec, env)
 	if err != nil {
-		return 0, fmt.Errorf("its data cannot be read: %w", err)
+		return nil, fmt.Errorf("its data cannot be read: %w", err)
 	}
 	if _, err := corpus.Describe(ctx, spec, spec.TaskType == tasks.Seq2SeqLM); err != nil {
-		return 0, fmt.Errorf("its data has changed since: %w", err)
+		return nil, fmt.Errorf("its data has changed since: %w", err)
 	}
 
 	hashes, err := corpus.Hashes(ctx)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	if hashes.Examples != r.ExamplesSHA256 {
-		return 0, errors.New("its data has changed since")
+		return nil, errors.New("its data has changed since")
 	}
-	return corpus.CountTrained(ctx, examples)
+	return corpus.Trained(ctx, examples)
 }

@@ -50,6 +50,8 @@ func (t Training) Advise() *run.Advice {
 		return try(fmt.Sprintf("The model misses most examples of the rare class %q. Give it more weight", class), "balance=weights")
 	case doubt == "":
 		return nil
+	case t.Scores != nil && t.Scores.Main().RareClass != "":
+		return &run.Advice{Text: doubt + ". Score it on all records, by cross-validation: train it again with --folds 5"}
 	case t.Spec.IsFitted():
 		rate := recipe.LearningRate(job.Tuning{Method: "lora"}, t.Spec.TaskType, t.Width)
 		set := []string{"method=lora", fmt.Sprintf("learning_rate=%g", rate)}

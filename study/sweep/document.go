@@ -165,11 +165,6 @@ func (t *Table) warnings() (all []string) {
 		}
 	}
 
-	if t.TestTrained > 0 {
-		all = append(all,
-			fmt.Sprintf("%d training or replayed examples have the input of a test record, and the trials were trained on them: "+
-				"remove them for a fair score", t.TestTrained))
-	}
 	if t.Winner.TestChooses {
 		all = append(all,
 			"with load_best_model_at_end the test set was used to select the winner's best checkpoint, "+

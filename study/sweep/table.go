@@ -20,9 +20,6 @@ type Table struct {
 	Seeds  []string `json:"seeds,omitempty"` // the seeds of every trial, as changes such as seed=1
 	Rows   []Row    `json:"rows"`            // the trials, the best first
 	Winner Winner   `json:"winner"`
-
-	// TestTrained counts the test records that also occur in the training data, and so may have leaked into the trials.
-	TestTrained int `json:"test_trained,omitempty"`
 }
 
 // Row holds the settings and the scores of one trial.
@@ -54,10 +51,6 @@ type Winner struct {
 
 func newTable(p *carillon.Plan, cfg Config, candidates []settings, rungs []Rung) Table {
 	t := Table{Metric: p.Metric().Key, Search: cfg.Search, Rungs: rungs}
-	if p.Spec.TestDatasets != nil {
-		t.TestTrained = p.Report().Overlapping()
-	}
-
 	for i, values := range candidates {
 		t.Rows = append(t.Rows, Row{Trial: fmt.Sprintf("trial-%02d", i+1), Settings: cfg.Space.changes(values)})
 	}
@@ -111,7 +104,13 @@ func (t *Table) checkComparable(row *Row, score trial.Score) error {
 		if len(other.Rungs) == 0 {
 			continue
 		}
-		if err := other.last().CheckComparable(score, metrics.Named(t.Metric)); err != nil {
+
+		err := other.last().CheckComparable(score, metrics.Named(t.Metric))
+		if theirs := other.last().Trained; err == nil && theirs != score.Trained {
+			err = fmt.Errorf("the first was trained on %d of the validation examples, and the second on %d; "+
+				"use a validation set that neither has seen", theirs, score.Trained)
+		}
+		if err != nil {
 			return job.BadInput(fmt.Errorf("the trials with %s and with %s are not ranked: %w", other.name(), row.name(), err))
 		}
 	}

@@ -248,6 +248,12 @@ func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o
 		return nil, err
 	}
 
+	if model != p.Spec.BaseModel {
+		if o.Trained, err = p.TrainedValidation(ctx, s.env); err != nil {
+			return nil, err
+		}
+	}
+
 	open := carillon.OpenOptions{Base: model}
 	if model == p.Spec.BaseModel {
 		// Load the base model as training does.
