@@ -33,6 +33,10 @@ func (p *Plan) Announce(env run.Env) {
 		env.Emit(run.Warning{Text: fmt.Sprintf("learning_rate is %v; the exponent may lack its minus sign, as in 2e-4", rate)})
 	}
 	env.Note(p.describeMethod())
+	if p.Spec.Method == "feature" && p.Spec.TaskType.Generates() {
+		env.Emit(run.Warning{Text: "method feature trains only the output layer, which rarely helps a model that generates text; " +
+			"use method lora"})
+	}
 	p.announceExperts(env)
 	p.AnnounceSettings(env)
 }

@@ -77,6 +77,17 @@ func (c *comparison) addConstant() {
 	c.table.Rows = slices.Insert(c.table.Rows, 0, row)
 }
 
+// addCopying inserts the baseline that answers with its input, if the metric scores generated text. A model that echoes its input
+// can seem good by such a metric. Like addConstant, it takes the score from the best trained row.
+func (c *comparison) addCopying() {
+	best, _ := c.table.best()
+
+	if score, ok := best.outcomes.Scores().CopyInput[c.series.Metric.Key]; ok {
+		row := Row{Method: "copy the input", Baseline: true, Quality: score, Use: "without a model"}
+		c.table.Rows = slices.Insert(c.table.Rows, 0, row)
+	}
+}
+
 // addWords adds the row of a logistic regression on the words of the texts (TF-IDF).
 func (c *comparison) addWords(ctx context.Context) {
 	row := Row{Method: "bag of words", Baseline: true, Use: "without a language model", Saved: c.series.Path("words")}

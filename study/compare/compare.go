@@ -56,6 +56,7 @@ func Run(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config) (_
 		return c.table, err
 	}
 	c.addConstant()
+	c.addCopying()
 
 	if err := c.advise(ctx); err != nil {
 		return c.table, err
