@@ -66,7 +66,7 @@ interrupt() {
 }
 
 await all_idle
-write_recipe 600 1000
+write_recipe 2000 5000
 echo "store: $PWD/store" >>tiny.yaml
 job=$(submit)
 
@@ -87,7 +87,7 @@ scontrol update nodename=g3 state=down reason=lost
 
 await job_is COMPLETED
 [[ $(scontrol show job "$job") = *Restarts=0* ]] || fail "the lost machine has ended the allocation"
-[ "$lost_at" -lt 550 ] || fail "the job was nearly finished when the machine was lost; it needs more steps"
+[ "$lost_at" -lt 1900 ] || fail "the job was nearly finished when the machine was lost; it needs more steps"
 check_clean scratch{1,2}
 ok "a machine is lost at step $lost_at, and the others finish"
 
