@@ -99,7 +99,7 @@ func TestLoadReportsDroppedExamples(t *testing.T) {
 	}
 	for _, want := range []string{
 		"duplicates  1 example equal to an earlier one, dropped\n",
-		"overlap     1 training example whose input is also in the validation set, dropped\n",
+		"overlap     1 training example also in the validation set, dropped\n",
 	} {
 		if !strings.Contains(report.String()+"\n", want) {
 			t.Errorf("the report lacks %q:\n%s", want, report)

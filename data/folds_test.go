@@ -156,7 +156,7 @@ func TestFoldsKeepEqualInputsTogether(t *testing.T) {
 	}
 
 	train, validation, _ := foldOf(t, all, 1, 4, false)
-	if n := CountTrained(must(corpusOf(train...).Trained(t.Context(), validation))); n > 0 || len(validation) != 10 {
+	if n := CountMarked(must(corpusOf(train...).Trained(t.Context(), validation))); n > 0 || len(validation) != 10 {
 		t.Errorf("%d of %d validation examples are trained on", n, len(validation))
 	}
 }

@@ -19,7 +19,7 @@ type Corpus struct {
 	replayed exampleSet // examples of datasets with replay: true, mixed in to reduce forgetting; nil if there are none
 	report   ReadReport
 
-	trainedValidation []bool // for each validation example, whether a training example reveals it
+	trainedValidation []bool // for each validation example, whether a training example leaks it
 
 	templateWarnings []string // problems with the chat template
 	tokens           tokenStore

@@ -35,7 +35,7 @@ func readReplayed(
 	return examples, source, err
 }
 
-// dropLeaks removes the replayed examples that reveal a validation example, or share its split key, and returns their number. In a
+// dropLeaks removes the replayed examples that leak a validation example, or share its split key, and returns their number. In a
 // split by dates, it also removes any example that is not older than the validation set.
 func (c *Corpus) dropLeaks(ctx context.Context, replayed *exampleSet) (int, error) {
 	if len(*replayed) == 0 {

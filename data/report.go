@@ -94,9 +94,9 @@ type ReadReport struct {
 
 	Duplicates        int // examples that repeat an earlier one of the same split
 	DuplicatesDropped bool
-	Overlap           int // training examples that reveal a validation example
+	Overlap           int // training examples that leak a validation example
 	OverlapDropped    bool
-	TrainedValidation int // validation examples that the remaining training examples reveal
+	TrainedValidation int // validation examples that the remaining training examples leak
 }
 
 // ValueRange summarizes numbers.
@@ -192,7 +192,7 @@ func (r Report) lines() []reportLine {
 		{name: "duplicates", text: countedIfAny(r.Duplicates, "example",
 			"equal to an earlier one, "+keptOrDropped(r.DuplicatesDropped))},
 		{name: "overlap", text: countedIfAny(r.Overlap, "training example",
-			"whose input is also in the validation set, "+keptOrDropped(r.OverlapDropped))},
+			"also in the validation set, "+keptOrDropped(r.OverlapDropped))},
 		{name: "swap", text: r.Swapped.line()},
 	}
 	return slices.Concat(sizes, task.lines, changes)
@@ -227,7 +227,7 @@ func (r Report) whyEmpty() string {
 	}
 
 	if r.OverlapDropped {
-		add(r.Overlap, "removed by remove_overlap, because their input is also in the validation set")
+		add(r.Overlap, "removed by remove_overlap, because they are also in the validation set")
 	}
 	add(r.Dropped, "longer than %s (the longest has %d tokens): raise it%s", r.limits(), r.LongestLeftOut, r.whyNotTruncated())
 	add(r.Unusable, "unusable, the first: %s", r.FirstUnusable)

@@ -44,7 +44,7 @@ validation  10 examples, 90 tokens
 labels      bad 46 (92.0 %), good 4 (8.0 %)
 too long    0 examples dropped, 12 truncated to sequence_len 32; the longest had 44 tokens
 duplicates  4 examples equal to an earlier one, kept
-overlap     1 training example whose input is also in the validation set, kept
+overlap     1 training example also in the validation set, kept
 rows        25.0 % of the computed tokens are text, the rest is padding
 warning: only 50 examples; method lora should have 100 or more: watch the validation loss
 warning: class "bad" has more than ten times the examples of "good": consider balance: weights or sampling

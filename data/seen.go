@@ -8,59 +8,75 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/data/chat"
 	"carillon/data/schema"
 )
 
-// This file defines when a model "was trained on" an example that it is scored on. A training example reveals a scored one if
+// This file defines when a model "was trained on" an example that it is scored on. A training example leaks a scored one if
 //   - both have the same input, or are read from equal records;
-//   - the scored one's questions and answers are those with which the training example begins, in any format;
+//   - the scored one's questions and answers are those with which the training example begins, in any format, and they do not have
+//     different system messages;
 //   - they are plain texts, and over a quarter of the scored one's lines are in the training data.
 
-// overlap says which examples of two sets reveal each other.
+// overlap says which training examples leak which scored ones.
 type overlap struct {
-	Trained []bool // for each scored example, whether a training example reveals it
-	Leaks   []int  // the indexes of the training examples that reveal any, in ascending order
+	Trained []bool // for each scored example, whether a training example leaks it
+	Leaks   []int  // the indexes of the training examples that leak any, in ascending order
 }
 
 // Trained reports for each example whether the job trains on it, also as replayed data or in another format.
 func (c *Corpus) Trained(ctx context.Context, examples []schema.Example) ([]bool, error) {
-	replayed := slices.Clone(c.replayed)
-	if _, err := c.dropLeaks(ctx, &replayed); err != nil {
-		return nil, err
+	trained := c.examples
+	if c.replayed != nil {
+		replayed := slices.Clone(c.replayed)
+		if _, err := c.dropLeaks(ctx, &replayed); err != nil {
+			return nil, err
+		}
+		trained = slices.Concat(c.examples, replayed)
 	}
 
-	found, err := slices.Concat(c.examples, replayed).overlapWith(ctx, examples)
+	found, err := trained.overlapWith(ctx, examples)
 	return found.Trained, err
 }
 
 // TrainedValidation is Trained for the examples that Validation returns.
 func (c *Corpus) TrainedValidation() []bool { return slices.Clone(c.trainedValidation) }
 
-// checkOverlap finds the training examples that reveal a validation example, and removes them if drop is set.
+// checkOverlap finds the training examples that leak a validation example, and removes them if drop is set.
 func (c *Corpus) checkOverlap(ctx context.Context, drop bool) error {
 	validation, err := c.Validation(ctx)
 	if err != nil {
 		return err
 	}
-	found, err := c.examples.overlapWith(ctx, validation)
-	if err != nil {
-		return err
+
+	// Within one dataset, equal records have equal inputs, which are much cheaper to compare.
+	if len(c.examples.origins()) == 1 {
+		for i := range validation {
+			validation[i].Record.Fields = nil
+		}
 	}
 
-	if drop {
-		c.examples.dropAt(found.Leaks)
-		clear(found.Trained)
-	}
-
-	c.trainedValidation = found.Trained
-	c.report.Overlap = len(found.Leaks)
+	// A line that seemed to be boilerplate may become a leak once other examples with it are removed.
+	c.report.Overlap = 0
 	c.report.OverlapDropped = drop
-	c.report.TrainedValidation = CountTrained(found.Trained)
-	return nil
+	for {
+		found, err := c.examples.overlapWith(ctx, validation)
+		if err != nil {
+			return err
+		}
+
+		c.report.Overlap += len(found.Leaks)
+		if !drop || found.Leaks == nil {
+			c.trainedValidation = found.Trained
+			c.report.TrainedValidation = CountMarked(found.Trained)
+			return nil
+		}
+		c.examples.dropAt(found.Leaks)
+	}
 }
 
-// CountTrained returns the number of examples that a result of Corpus.Trained marks.
-func CountTrained(trained []bool) (n int) {
+// CountMarked returns the number of examples that a result of Corpus.Trained marks.
+func CountMarked(trained []bool) (n int) {
 	for _, isTrained := range trained {
 		if isTrained {
 			n++
@@ -82,21 +98,29 @@ func (s exampleSet) overlapWith(ctx context.Context, scored []schema.Example) (o
 		}
 	}
 
-	holders, err := s.findInTraining(ctx, asked)
+	// Only the kinds of hashes that some scored example has are computed for the training data.
+	var kinds []func(schema.Example) []contentHash
+	for _, kind := range []func(schema.Example) []contentHash{recordForm, dialogueForms, linesOf} {
+		if slices.ContainsFunc(scored, func(x schema.Example) bool { return kind(x) != nil }) {
+			kinds = append(kinds, kind)
+		}
+	}
+
+	holders, err := s.findInTraining(ctx, asked, kinds)
 	if err != nil {
 		return overlap{}, err
 	}
 
 	found := overlap{Trained: make([]bool, len(scored))}
-	revealing := map[contentHash]bool{}
+	leaked := map[contentHash]bool{}
 	for i, x := range scored {
-		for _, h := range revealedParts(x, holders) {
+		for _, h := range leakedParts(x, holders) {
 			found.Trained[i] = true
-			revealing[h] = true
+			leaked[h] = true
 		}
 	}
 
-	for h := range revealing {
+	for h := range leaked {
 		found.Leaks = append(found.Leaks, holders[h]...)
 	}
 	slices.Sort(found.Leaks)
@@ -104,8 +128,8 @@ func (s exampleSet) overlapWith(ctx context.Context, scored []schema.Example) (o
 	return found, nil
 }
 
-// revealedParts returns the forms and lines by which x counts as trained on. holders has the training examples of each.
-func revealedParts(x schema.Example, holders map[contentHash][]int) []contentHash {
+// leakedParts returns the forms and lines by which x counts as trained on. holders has the training examples of each.
+func leakedParts(x schema.Example, holders map[contentHash][]int) []contentHash {
 	// Different texts share some lines, such as a copyright notice, or the start of a prompt.
 	const maxRepeats = 2
 
@@ -125,8 +149,11 @@ func revealedParts(x schema.Example, holders map[contentHash][]int) []contentHas
 	return parts
 }
 
-// findInTraining returns the indexes of the training examples that have each of some forms and lines.
-func (s exampleSet) findInTraining(ctx context.Context, asked map[contentHash]bool) (map[contentHash][]int, error) {
+// findInTraining returns the indexes of the training examples that have each of the asked hashes, as their input or as one of the
+// given kinds.
+func (s exampleSet) findInTraining(
+	ctx context.Context, asked map[contentHash]bool, kinds []func(schema.Example) []contentHash,
+) (map[contentHash][]int, error) {
 	const what = "looking for examples that are trained on"
 
 	findAsked := func(i int) ([]contentHash, error) {
@@ -134,12 +161,16 @@ func (s exampleSet) findInTraining(ctx context.Context, asked map[contentHash]bo
 			return nil, nil
 		}
 
-		x, err := s[i].load()
-		if err != nil {
-			return nil, err
+		hashes := []contentHash{s[i].input()}
+		if kinds != nil {
+			x, err := s[i].load()
+			if err != nil {
+				return nil, err
+			}
+			for _, kind := range kinds {
+				hashes = append(hashes, kind(x)...)
+			}
 		}
-
-		hashes := slices.Concat([]contentHash{s[i].input()}, recordForm(x), dialogueForms(x), linesOf(x))
 		return slices.DeleteFunc(hashes, func(h contentHash) bool { return !asked[h] }), nil
 	}
 
@@ -161,9 +192,16 @@ func (s exampleSet) findInTraining(ctx context.Context, asked map[contentHash]bo
 func askedForms(x schema.Example) []contentHash {
 	forms := append(recordForm(x), inputOf(x))
 
-	// A greeting that two conversations begin with does not make them the same, so only the whole one is looked up.
-	if dialogue := dialogueForms(x); dialogue != nil {
-		forms = append(forms, dialogue[len(dialogue)-1])
+	// A greeting or a few-shot example that two conversations begin with does not make them the same, so only the whole is looked up.
+	system, dialogues := dialoguesOf(x)
+	last := len(x.Messages) - 1
+	if dialogues != nil && (last < 0 || isAnswer(x.Messages[last])) {
+		whole := dialogues[len(dialogues)-1]
+		if system == "" {
+			forms = append(forms, whole)
+		} else {
+			forms = append(forms, withSystem(whole, system), withSystem(whole, ""))
+		}
 	}
 
 	// A score such as a similarity is symmetric, so training on the pair (b, a) reveals that of (a, b).
@@ -184,29 +222,48 @@ func recordForm(x schema.Example) []contentHash {
 	return []contentHash{contentHash(h.Sum(nil))}
 }
 
-// dialogueForms returns a hash for each answer with a loss. It covers the questions and answers up to there, without a system
-// message or a prompt format.
+// dialogueForms returns the hashes of a training example's dialogues: each alone, and together with its system message, if any.
 func dialogueForms(x schema.Example) (forms []contentHash) {
+	system, dialogues := dialoguesOf(x)
+	for _, dialogue := range dialogues {
+		forms = append(forms, dialogue, withSystem(dialogue, system))
+	}
+	return forms
+}
+
+func withSystem(dialogue contentHash, system string) contentHash {
+	sum := sha256.Sum256(append(dialogue[:], system...))
+	return contentHash(sum[:])
+}
+
+// dialoguesOf returns an example's system message, and a hash for each answer with a loss. The hash covers the questions and answers
+// up to there, without a prompt format.
+func dialoguesOf(x schema.Example) (system string, dialogues []contentHash) {
 	h := sha256.New()
 
 	if x.Messages == nil {
 		if _, _, answer, ok := x.Question(); ok {
 			hashTexts(h, normalized(x.Given()), normalized(answer))
-			forms = append(forms, contentHash(h.Sum(nil)))
+			dialogues = append(dialogues, contentHash(h.Sum(nil)))
 		}
-		return forms
+		return "", dialogues
 	}
 
 	for i, m := range x.Messages {
-		if m.Role != "system" {
-			hashTexts(h, normalized(m.Text()))
+		if m.Role == "system" {
+			system += normalized(m.Text())
+			continue
 		}
-		if m.Role == "assistant" && m.HasLoss() && i > 0 {
-			forms = append(forms, contentHash(h.Sum(nil)))
+
+		hashTexts(h, normalized(m.Text()))
+		if i > 0 && isAnswer(m) {
+			dialogues = append(dialogues, contentHash(h.Sum(nil)))
 		}
 	}
-	return forms
+	return system, dialogues
 }
+
+func isAnswer(m chat.Message) bool { return m.Role == "assistant" && m.HasLoss() }
 
 // linesOf returns hashes of the long lines of a plain text, whose chunks may begin elsewhere in another file.
 func linesOf(x schema.Example) (lines []contentHash) {

@@ -22,17 +22,17 @@ func TestATrainedExampleIsFoundInAnotherFormat(t *testing.T) {
 	}
 
 	c := corpusOf(text("abcd"), text("zu"), text("zv"), text("zw"), schema.Example{Prompt: "Is it loud?", Completion: " Yes."})
-	if n := CountTrained(must(c.Trained(t.Context(), []schema.Example{text("cdef"), conversation("Is it loud?")}))); n != 2 {
+	if n := CountMarked(must(c.Trained(t.Context(), []schema.Example{text("cdef"), conversation("Is it loud?")}))); n != 2 {
 		t.Errorf("%d of 2 trained examples are found", n)
 	}
 
 	others := []schema.Example{text("defgh"), text("zx"), conversation("Is it old?")}
-	if n := CountTrained(must(c.Trained(t.Context(), others))); n != 0 {
+	if n := CountMarked(must(c.Trained(t.Context(), others))); n != 0 {
 		t.Errorf("%d new examples count as trained", n)
 	}
 }
 
-func TestAConversationRevealsItsBeginnings(t *testing.T) {
+func TestAConversationLeaksItsBeginnings(t *testing.T) {
 	conversation := func(system string, texts ...string) schema.Example {
 		var messages []chat.Message
 		for i, text := range texts {
@@ -44,11 +44,13 @@ func TestAConversationRevealsItsBeginnings(t *testing.T) {
 	c := corpusOf(conversation("Be brief.", "Hi", "Hello.", "Is it loud?", "Yes.", "Thanks", "Welcome."))
 	got := must(c.Trained(t.Context(), []schema.Example{
 		conversation("", "Hi", "Hello."),
-		conversation("Be kind.", "hi", "Hello.", "Is it loud?", "Yes."),
+		conversation("be brief. ", "hi", "Hello.", "Is it loud?", "Yes."),
+		conversation("Another document.", "Hi", "Hello."),
+		conversation("", "Hi", "Hello.", "Is it new?"),
 		conversation("Be brief.", "Hi", "Hello.", "Is it old?", "Yes."),
 		conversation("", "Thanks", "Welcome."),
 	}))
-	if want := []bool{true, true, false, false}; !slices.Equal(got, want) {
+	if want := []bool{true, true, false, false, false, false}; !slices.Equal(got, want) {
 		t.Errorf("trained: %v; want %v", got, want)
 	}
 }

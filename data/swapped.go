@@ -84,7 +84,7 @@ func (s *Swapped) makeCopies(ctx context.Context, examples exampleSet, lists *sw
 	return copies, copies.addHashes(ctx)
 }
 
-// addCopies appends the copies to examples. It skips a copy that reveals a validation example. If dedupe is set, it also
+// addCopies appends the copies to examples. It skips a copy that leaks a validation example. If dedupe is set, it also
 // skips duplicates.
 func (s *Swapped) addCopies(ctx context.Context, examples *exampleSet, copies exampleSet, dedupe bool) error {
 	validation, err := examples.where(isValidation).load(ctx)

@@ -29,8 +29,9 @@ type Data struct {
 	// task and the labels are set if the data comes from a recipe.
 	settings model.Settings
 
-	// trained marks the examples that the model was trained on for which a Source has read them.
+	// trained marks the examples that the model readFor was trained on. Both are nil if the data was read for no model.
 	trained []bool
+	readFor *predict.Model
 
 	baseline string // the column with a baseline's predictions, or ""
 	metric   string // the main metric to report, or "" to use the main metric of the model's run

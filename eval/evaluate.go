@@ -43,7 +43,8 @@ type Options struct {
 	FeatureCache string
 	// FitThreshold tunes a classifier's decision threshold on a validation set, unless the recipe sets the threshold.
 	FitThreshold bool
-	// Trained marks the examples that the model was trained on, which its scores then count. It may be nil.
+	// Trained marks the examples that the model was trained on, which its scores then count. It is nil, or has an
+	// element for each example. Data from a Source knows them already.
 	Trained []bool
 
 	// CrossFit avoids optimistic scores if the model's decision threshold was tuned on this same validation set.
@@ -74,6 +75,8 @@ func Evaluate(ctx context.Context, m *predict.Model, file string) (*Result, erro
 	if err != nil {
 		return nil, err
 	}
+
+	d.findLeaks(ctx, m.Env(), m)
 	return EvaluateData(ctx, m, d, Options{})
 }
 
@@ -81,6 +84,9 @@ func Evaluate(ctx context.Context, m *predict.Model, file string) (*Result, erro
 func EvaluateData(ctx context.Context, m *predict.Model, d *Data, options Options) (*Result, error) {
 	if d == nil || len(d.Examples) == 0 {
 		return nil, job.BadInput(errors.New("there are no records to evaluate on"))
+	}
+	if m == d.readFor {
+		options.Trained = d.trained
 	}
 
 	m, err := forData(m, d)

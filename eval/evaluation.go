@@ -117,7 +117,7 @@ func (e Evaluation) evaluate(ctx context.Context, source *Source, m *predict.Mod
 			return nil, err
 		}
 	}
-	return EvaluateData(ctx, m, d, Options{Answers: e.Answers, MaxNewTokens: e.MaxNewTokens, CrossFit: true, Trained: d.trained})
+	return EvaluateData(ctx, m, d, Options{Answers: e.Answers, MaxNewTokens: e.MaxNewTokens, CrossFit: true})
 }
 
 func (e Evaluation) report(r *Result) (Report, error) {

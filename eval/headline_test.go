@@ -100,6 +100,15 @@ func TestHeadlines(t *testing.T) {
 	}
 }
 
+func TestAnUnclearVerdictNamesItsFewRareExamples(t *testing.T) {
+	r := classified(strings.Repeat("aa ", 40)+"ab bb bb ba ba ba", 1, 2)
+	r.Metric = metrics.MacroF1
+
+	if got := r.Judged().Main().Doubt(); !strings.Contains(got, `with 46 examples, only 5 of them of the class "b"`) {
+		t.Error(got)
+	}
+}
+
 func TestTheIntervalOfTheLossFollowsGroups(t *testing.T) {
 	rows := strings.Repeat("aa ", 40) + strings.Repeat("ab ", 40) + strings.Repeat("bb ", 80)
 	alone := classified(rows, 1, 1).Scores().Intervals[metrics.Loss]

@@ -130,13 +130,19 @@ func (s *Source) Read(ctx context.Context, m *predict.Model) (*Data, error) {
 	}
 
 	s.warnOfUnusedKeys(m, d)
-
-	leaks := lineage.FindLeaks(ctx, s.env, m.Dir, d.Examples)
-	d.trained = leaks.Trained
-	for _, text := range leaks.Warnings {
-		s.env.Emit(run.Warning{Text: text})
-	}
+	d.findLeaks(ctx, s.env, m)
 	return d, nil
+}
+
+// findLeaks marks the examples that a model was trained on, and warns of them.
+func (d *Data) findLeaks(ctx context.Context, env run.Env, m *predict.Model) {
+	leaks := lineage.FindLeaks(ctx, env, m.Dir, d.Examples)
+	d.trained = leaks.Trained
+	d.readFor = m
+
+	for _, text := range leaks.Warnings {
+		env.Emit(run.Warning{Text: text})
+	}
 }
 
 func (s *Source) read(ctx context.Context, m *predict.Model) (*Data, error) {

@@ -42,7 +42,11 @@ func (a AdapterInfo) checkTokenizer(dir, baseDir string) error {
 		return fmt.Errorf("its tokenizer cannot be compared with the base model's: %w; if they are equal, remove it in a copy", err)
 	}
 
+	pad, hasPad := theirs.PAD()
 	for id := range int32(theirs.VocabSize()) {
+		if hasPad && id == pad && int(id) >= ours.VocabSize() {
+			continue // The model never reads or writes an added padding token.
+		}
 		if int(id) >= ours.VocabSize() {
 			return fmt.Errorf("its tokenizer has %d tokens that the base model lacks, such as %q; %s",
 				theirs.VocabSize()-ours.VocabSize(), theirs.Token(id), mergeWithPEFT)

@@ -38,14 +38,15 @@ func DecodingNote(baseDir string) string {
 	var settings []string
 	for _, key := range decodingKeys {
 		value := string(generation[key])
-		if !emptyValues[value] {
+		if !emptyValues[value] && !slices.Contains([]string{"0", "0.0", "1", "1.0"}, value) {
 			settings = append(settings, fmt.Sprintf("%s %.40s", key, value))
 		}
 	}
 	if settings == nil {
 		return ""
 	}
-	return "the exported model decodes greedily, as it is scored, without the base model's " + strings.Join(settings, ", ")
+	return "the exported model lacks the base model's " + strings.Join(settings, ", ") +
+		", so that transformers decodes it greedily, as it is scored; vLLM needs temperature 0 for that"
 }
 
 // readGeneration returns the settings with which transformers generates text with the model in dir.

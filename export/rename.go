@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"carillon/internal/safetensors"
+	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/model"
 	"carillon/nn"
@@ -29,6 +30,11 @@ func openRenamed(dir, baseDir string) (AdapterInfo, []safetensors.Tensor, error)
 	}
 	if err := info.checkTokenizer(dir, baseDir); err != nil {
 		return info, nil, fmt.Errorf("%s: %w", dir, err)
+	}
+
+	// Trainer saves the tokenizer with an adapter, also if its template is the base model's.
+	if ofBase, err := tokenizer.ReadChatTemplate(baseDir); err == nil && info.BaseSHA256 == "" && info.Input.ChatTemplate == ofBase {
+		info.Input.ChatTemplate = ""
 	}
 	if info.LoRA == nil && info.IA3 == nil {
 		return info, tensors, nil

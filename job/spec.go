@@ -85,7 +85,7 @@ type Data struct {
 	OnBadRow string `json:"on_bad_row"`
 	// DatasetExactDeduplication removes training examples that repeat an earlier one.
 	DatasetExactDeduplication bool `json:"dataset_exact_deduplication"`
-	// RemoveOverlap removes training examples that reveal a validation example: they have its input, or begin with its
+	// RemoveOverlap removes training examples that leak a validation example: they have its input, or begin with its
 	// conversation in any format, ignoring case, whitespace and Unicode variants.
 	RemoveOverlap bool `json:"remove_overlap"`
 	// Swap is a file of [word lists](../guides/challenges/bias.md#word-lists) for counterfactual augmentation, or the lists themselves

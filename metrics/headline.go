@@ -63,7 +63,7 @@ func (h Headline) String() string {
 	m := Named(h.Metric)
 	facts := []string{h.sample()}
 	if h.Trained > 0 {
-		facts = append(facts, h.Leak())
+		facts = append(facts, fmt.Sprintf("optimistic, because the model was trained on %d of them", h.Trained))
 	}
 	if h.Seeds != nil {
 		facts = append(facts, fmt.Sprintf("mean of %d seeds", len(h.Seeds)))
@@ -77,14 +77,6 @@ func (h Headline) String() string {
 		line += fmt.Sprintf("; %s gives %s", h.Baseline, m.Format(h.BaselineValue))
 	}
 	return line
-}
-
-// Leak says how many of the scored examples the model was trained on, or returns "" if there are none.
-func (h Headline) Leak() string {
-	if h.Trained == 0 {
-		return ""
-	}
-	return fmt.Sprintf("optimistic, because the model was trained on %d of them", h.Trained)
 }
 
 // sample describes what the score was measured on, such as "57 of 60 examples right".

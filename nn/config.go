@@ -99,14 +99,14 @@ var commonKeys = Keys{
 // accepts the keys in parsed, which the caller reads itself. It also accepts the keys that commonKeys or ignorable
 // list: a Harmless key with any value, and a Neutral key with one of its listed values.
 func (c *ConfigCheck) Keys(config, parsed Fields, ignorable ...Keys) {
-	unknown := c.KnownKeys(config, parsed, ignorable...)
+	unknown := c.UnknownKeys(config, parsed, ignorable...)
 	c.Refuse(unknown != nil, "unknown keys may change what the model computes: %.400s; if they do not, remove them in a copy of the model",
 		strings.Join(unknown, ", "))
 }
 
-// KnownKeys is like Keys, but returns the unknown keys, each as "key is value", instead of refusing them. It is for a family whose
+// UnknownKeys is like Keys, but returns the unknown keys, each as "key is value", instead of refusing them. It is for a family whose
 // architecture no longer changes, so that transformers ignores such keys too.
-func (c *ConfigCheck) KnownKeys(config, parsed Fields, ignorable ...Keys) (unknown []string) {
+func (c *ConfigCheck) UnknownKeys(config, parsed Fields, ignorable ...Keys) (unknown []string) {
 	var harmless []string
 	neutral := map[string][]string{}
 	for _, keys := range append([]Keys{commonKeys}, ignorable...) {

@@ -34,7 +34,7 @@ type Traits struct {
 	HostTable string // submodule of Root with an embedding table that stays in host memory (see Params.TokenRows), or ""
 	Version4  Fields // the keys to add to config.json, so that transformers 4 reads it as version 5 does
 
-	UnknownKeys []string // the keys of config.json that are ignored, as ConfigCheck.KnownKeys returns them
+	UnknownKeys []string // the keys of config.json that are ignored, as ConfigCheck.UnknownKeys returns them
 
 	Tokens
 	Names

@@ -66,15 +66,20 @@ func (p *Plan) noteSystemMessage(ctx context.Context, start string) error {
 		return err
 	}
 
+	const advice = "send one with each prompt, or set default_system_message"
+
 	switch system := p.Spec.Input.System; {
 	case system != found.ForInference():
 		p.notes = append(p.notes, fmt.Sprintf("conversations without a system message get that of %s: %.60q", start, system))
 	case system != "":
 		p.notes = append(p.notes, fmt.Sprintf("at inference, a prompt without a system message gets that of %d of the %d records: %.60q",
 			found.Count, found.Prompts, system))
+	case 0 < found.WithSystem && found.WithSystem < found.Prompts:
+		p.notes = append(p.notes, fmt.Sprintf("inference adds no system message, because %d of the %d records have none; %s",
+			found.Prompts-found.WithSystem, found.Prompts, advice))
 	case found.WithSystem > 0:
 		p.notes = append(p.notes, fmt.Sprintf("inference adds no system message, because the most common one is in only %d of the %d "+
-			"records; send one with each prompt, or set default_system_message", found.Count, found.Prompts))
+			"records; %s", found.Count, found.Prompts, advice))
 	}
 	return nil
 }

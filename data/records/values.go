@@ -44,9 +44,6 @@ func Describe(v any) string {
 	return "an object"
 }
 
-// IsObject reports whether a field's value is an object.
-func IsObject(v any) bool { return Describe(v) == Describe(struct{}{}) }
-
 // FieldNames returns the field names of all rows.
 func FieldNames(rows []Record) map[string]bool {
 	present := map[string]bool{}

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"carillon/data/ordered"
 	"carillon/data/records"
 )
 
@@ -112,10 +113,11 @@ func (p *rowParser) textOrEmpty(key string) string {
 	}
 
 	items, _ := value.([]any)
+	_, isObject := value.(ordered.Object)
 	switch {
 	case !isValid && len(items) > 0 && records.Text(items[0]) != "" && !slices.Contains(outputKeys, key):
 		p.fail("field %q is %s, expected a string: to join its items, set template: \"{%[1]s}\"", p.fields[key], records.Describe(value))
-	case records.IsObject(value) && slices.Contains(outputKeys, key):
+	case isObject && slices.Contains(outputKeys, key):
 		p.fail("field %q is %s, expected a string: to teach the model to answer with JSON, store the JSON text, as json.dumps writes it",
 			p.fields[key], records.Describe(value))
 	case !isValid:

@@ -131,7 +131,7 @@ func (m *Model) validate(data json.RawMessage) error {
 	for name := range distilKeys {
 		read[m.key(name)] = read[name]
 	}
-	m.UnknownKeys = check.KnownKeys(nn.FieldsOf(data), read, otherKeys)
+	m.UnknownKeys = check.UnknownKeys(nn.FieldsOf(data), read, otherKeys)
 
 	m.Head.Check(&check)
 	return check.Err()

@@ -76,7 +76,7 @@ func (m *Model) validate(data json.RawMessage) error {
 	check.Multiple("n_embd", c.NEmbd, "n_head", c.NHead)
 
 	check.Epsilon("layer_norm_epsilon", c.LayerNormEpsilon)
-	m.UnknownKeys = check.KnownKeys(nn.FieldsOf(data), nn.FieldsOf(c), otherKeys)
+	m.UnknownKeys = check.UnknownKeys(nn.FieldsOf(data), nn.FieldsOf(c), otherKeys)
 	check.Activation("activation_function", c.ActivationFunction)
 	c.Head.Check(&check)
 

@@ -55,6 +55,15 @@ func TestVocabTxt(t *testing.T) {
 				t.Errorf("%s: %q gives %v, want %v", name, g.Text, got, g.IDs)
 			}
 		}
+		if tok.LowercasesCasedVocabulary() {
+			t.Errorf("%s has do_lower_case, and still counts as lowercased by accident", name)
+		}
+
+		// BioBERT has only its cased vocab.txt.
+		writeText(t, filepath.Join(dir, "tokenizer_config.json"), "{}")
+		if tok, err = Open(dir, "BertTokenizer"); err != nil || tok.LowercasesCasedVocabulary() != (name == "bert-cased") {
+			t.Errorf("%s without do_lower_case is misjudged: %v", name, err)
+		}
 	}
 }
 

@@ -84,12 +84,12 @@ var foreignKeys = []foreignKey{
 	{
 		unsupported,
 		"model_config overrides_of_model_config base_model_config tokenizer_config rope_scaling tokenizer_use_mistral_common " +
-			"mixture_of_depths use_llama_pro",
+			"tokenizer_legacy mixture_of_depths use_llama_pro",
 		"the model and its tokenizer are used as their files describe them",
 	},
 	{
 		noEffect,
-		"model_type tokenizer_type tokenizer_legacy tokenizer_use_fast use_fast_tokenizer cls_model_config is_*_derived_model",
+		"model_type tokenizer_type tokenizer_use_fast use_fast_tokenizer cls_model_config is_*_derived_model",
 		"it is read from the base model's files",
 	},
 	{noEffect, "trust_remote_code datasets.trust_remote_code", "a model's own code is never run"},
@@ -185,7 +185,9 @@ var foreignKeys = []foreignKey{
 	{noEffect, "dataset_processes dataset_num_proc preprocessing_* dataloader_*", "all cores are used"},
 	{noEffect, "remove_unused_columns", "every column is used, or reported as unused"},
 	{
-		noEffect, "sample_packing_* pretrain_multipack_attn use_packed_sequences total_num_tokens",
+		noEffect,
+		"sample_packing_eff_est sample_packing_*_size sample_packing_sequentially sample_packing_mp_start_method " +
+			"pretrain_multipack_attn use_packed_sequences total_num_tokens",
 		"packing_strategy is the only option of packing",
 	},
 
@@ -226,9 +228,10 @@ var foreignKeys = []foreignKey{
 	{
 		noEffect,
 		"tf32 torch_compile* flash_attn* flash_optimum *_attention flex_attn_* *_attn_impl *liger* *_kernel " +
-			"*kernels *_fusion cut_cross_entropy chunked_cross_entropy tiled_mlp use_unsloth* plugins use_kt kt_*",
+			"*kernels *_fusion cut_cross_entropy chunked_cross_entropy tiled_mlp use_unsloth* use_kt kt_*",
 		"XLA chooses how to compute",
 	},
+	{unsupported, "plugins", "there are none; those for faster kernels are not needed"},
 	{noEffect, "gradient_checkpointing_kwargs use_reentrant_gc recompute_granularity", "gradient_checkpointing has no options"},
 	{
 		noEffect, "activation_offloading low_cpu_mem_usage device_map max_memory gpu_memory_limit experimental_skip_move_to_device",
@@ -245,7 +248,7 @@ var foreignKeys = []foreignKey{
 		noEffect, "hf_use_auth_token hf_hub_token base_model_ignore_patterns",
 		"only the needed files are downloaded, with HF_TOKEN if it is set",
 	},
-	{noEffect, "lora_task_type greater_is_better", "it follows from the task, or from the metric"},
+	{unsupported, "lora_task_type greater_is_better", "it follows from the task, or from the metric"},
 	{noEffect, "strict", "unknown keys are always errors"},
 	{noEffect, "full_determinism", "every job is deterministic"},
 }
@@ -305,6 +308,13 @@ var defaultValues = map[string]string{
 	"do_train":                      "true",
 	"shuffle_merged_datasets":       "true",
 	"average_tokens_across_devices": "true",
+}
+
+// changesDefault names, for some keys of defaultValues, a key beside which Carillon's default is another.
+var changesDefault = map[string]string{
+	"lora_target":        "lora.target_modules",
+	"lora_target_linear": "lora.target_modules",
+	"chat_template":      "init_from",
 }
 
 func defaultValueError(name, value string) error {

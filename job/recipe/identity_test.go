@@ -29,7 +29,7 @@ func whole(t *testing.T) job.Spec {
 func TestIdentityStaysTheSame(t *testing.T) {
 	s := whole(t)
 	id := Identity(s, [32]byte{1}, [32]byte{2})
-	const want = "2a19231db7ba519e19046207d5a05d2bd7cce7fd39f9e12f1f0cf185bcfda0fe"
+	const want = "735fe37eb84ebe6718705482fb1d36fbc57ef1f871e410a36737093d9aec3610"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}

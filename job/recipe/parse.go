@@ -77,13 +77,22 @@ func (p *parser) fail(line int, name string, err error) {
 // takeIgnored removes the errors about keys that have no effect, and returns a note that names these keys, or "".
 func (p *parser) takeIgnored() string {
 	var names []string
-	p.errs = slices.DeleteFunc(p.errs, func(e lineError) bool {
+	var kept []lineError
+
+	for _, e := range p.errs {
 		ignored, ok := errors.AsType[*noEffectError](e.err)
-		if ok && !slices.Contains(names, ignored.key) {
+		switch {
+		case !ok:
+			kept = append(kept, e)
+		case p.lines[changesDefault[ignored.key]] > 0:
+			e.err = fmt.Errorf("%s has another effect here, because %s is set; leave out one of the two", ignored.key,
+				changesDefault[ignored.key])
+			kept = append(kept, e)
+		case !slices.Contains(names, ignored.key):
 			names = append(names, ignored.key)
 		}
-		return ok
-	})
+	}
+	p.errs = kept
 
 	if names == nil {
 		return ""

@@ -352,6 +352,8 @@ func TestParseRefuses(t *testing.T) {
 		},
 		{small + "strict: true\nqqq: 1\n", "r.yaml:5: unknown key \"qqq\"; leave it out"},
 		{small + "lora: {rank: 4}\n", "r.yaml:4: lora.rank is spelled lora.r here: write r: 4"},
+		{small + "lora_target_linear: true\nlora_target_modules: [q_proj]\n", "r.yaml:4: lora_target_linear has another effect here"},
+		{small + "sample_packing_strategy: wrapped\n", "r.yaml:4: unknown key"},
 		{small + "lora: {lora_bias: true}\n", "r.yaml:4: lora.lora_bias is not supported"},
 		{small + "compression: topk\n", "r.yaml:4: compression: topk is not supported yet; expected q8, q16 or q32"},
 		{small + "compression: q4\n", "q4 is not supported yet"},

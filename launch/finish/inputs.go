@@ -81,7 +81,7 @@ func KeepExamples(ctx context.Context, env run.Env, p *plan.Plan, spec job.Spec,
 		if err != nil {
 			return nil, err
 		}
-		kept.trainedOn = append(kept.trainedOn, data.CountTrained(trained))
+		kept.trainedOn = append(kept.trainedOn, data.CountMarked(trained))
 	}
 	return kept, ctx.Err()
 }

@@ -175,7 +175,7 @@ func (s *search) checkRun(ctx context.Context, r *run.Run) {
 	if err != nil {
 		s.warn(mayHaveLeaked, r.Dir, err)
 	}
-	if n := data.CountTrained(trained); n > 0 {
+	if n := data.CountMarked(trained); n > 0 {
 		s.warn("%s was trained on %d of the %d examples that are scored, so the scores are optimistic: "+
 			"use its validation set, or new records", r.Dir, n, len(s.examples))
 	}

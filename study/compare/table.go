@@ -36,9 +36,9 @@ type Row struct {
 
 	Headline metrics.Headline `json:"headline,omitzero"` // the main metric, compared with a baseline
 
-	// Answers is the number of generated answers with the first seed. Unended of them have reached the length limit.
-	Answers int `json:"answers,omitempty"`
-	Unended int `json:"unended,omitempty"`
+	// Answers is the number of generated answers with the first seed. Truncated of them have reached the length limit.
+	Answers   int `json:"answers,omitempty"`
+	Truncated int `json:"truncated,omitempty"`
 
 	Unfinished bool `json:"unfinished,omitempty"` // the loss was still falling at the last step
 	Merges     bool `json:"merges"`               // the result is a full model, or can be merged into one
@@ -73,7 +73,7 @@ func (r *Row) setScore(seeds ...trial.Score) {
 	if r.outcomes != nil {
 		scores := r.outcomes.Scores()
 		r.Answers = scores.Answers
-		r.Unended = scores.CutAnswers
+		r.Truncated = scores.CutAnswers
 	}
 
 	for _, s := range seeds {
@@ -194,7 +194,7 @@ func (t Table) Document() report.Document {
 	}
 
 	results := report.Section{Chart: t.chart(), Picture: "methods.svg", Table: out.WithoutEmptyColumns()}
-	results.Brief = results.Table.Only("method", "trainable", t.Metric, "never end", "time", "memory", "size")
+	results.Brief = results.Table.Only("method", "trainable", t.Metric, "truncated", "trained on", "time", "memory", "size")
 	for _, heading := range results.Table.Head {
 		if text, ok := legend[heading]; ok {
 			results.Notes = append(results.Notes, heading+": "+text)
@@ -205,12 +205,13 @@ func (t Table) Document() report.Document {
 
 // legend explains columns, by their headings.
 var legend = map[string]string{
-	"+-":        "half the spread of several seeds",
-	"never end": "the answers that have reached the length limit",
-	"gap":       "validation loss minus training loss, large if a model overfits",
-	"forgets":   "by how much the loss on the watched text has grown",
-	"rate":      "the learning rate",
-	"merges":    "the result can become an ordinary model, as vLLM, llama.cpp and Ollama need",
+	"+-":         "half the spread of several seeds",
+	"truncated":  "the answers that have not ended within the length limit",
+	"trained on": "the scored examples that are also in the training data",
+	"gap":        "validation loss minus training loss, large if a model overfits",
+	"forgets":    "by how much the loss on the watched text has grown",
+	"rate":       "the learning rate",
+	"merges":     "the result can become an ordinary model, as vLLM, llama.cpp and Ollama need",
 }
 
 // chart plots the quality of each row. The baselines are drawn pale.
@@ -258,7 +259,8 @@ func (t Table) columns(r Row) []column {
 		{t.Metric, true, format(r.Quality)},
 		{"95 % interval", r.Low < r.High, fmt.Sprintf("%s to %s", format(r.Low), format(r.High))},
 		{"+-", len(r.Runs) > 1, format(r.spread() / 2)},
-		{"never end", r.Answers > 0, fmt.Sprintf("%d of %d", r.Unended, r.Answers)},
+		{"truncated", r.Answers > 0, fmt.Sprintf("%d of %d", r.Truncated, r.Answers)},
+		{"trained on", r.Headline.Trained > 0, fmt.Sprintf("%d of %d", r.Headline.Trained, r.Headline.Examples)},
 		{"gap", r.Gap != 0, fmt.Sprintf("%+.3f", r.Gap)},
 		{"steps", r.Steps > 0, fmt.Sprint(r.Steps)},
 		{"time", r.Seconds > 0, duration.String()},

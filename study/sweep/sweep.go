@@ -204,6 +204,9 @@ func (s *sweep) search(ctx context.Context) error {
 		if err := s.trainRung(ctx, rung); err != nil {
 			return err
 		}
+		for _, row := range s.table.unrankLeaks(rung) {
+			s.Note(row.describe(s.Metric))
+		}
 	}
 
 	s.table.sort()

@@ -190,6 +190,23 @@ func TestABadTrialCannotWinUnnoticed(t *testing.T) {
 	}
 }
 
+func TestATrialThatSawMoreOfTheValidationSetIsNotRanked(t *testing.T) {
+	row := func(name string, loss float64, trained int) Row {
+		var s Stage
+		s.Value = loss
+		s.Trained = trained
+		return Row{Trial: name, Rungs: []Stage{s}}
+	}
+
+	table := Table{Metric: metrics.Loss, Rungs: singleRung(3), Rows: []Row{row("leaked", 1, 6), row("worse", 3, 1), row("fair", 2, 1)}}
+	unranked := len(table.unrankLeaks(0))
+	table.sort()
+
+	if last := table.Rows[2]; unranked != 1 || table.Rows[0].Trial != "fair" || !strings.Contains(last.Failed, "trained on 6") {
+		t.Errorf("%+v", table.Rows)
+	}
+}
+
 func TestASeedIsNoSetting(t *testing.T) {
 	for space, want := range map[string]string{
 		"seed=3,1 k=1,2": "[k=1,2] [seed=3 seed=1] <nil>",

@@ -3,6 +3,7 @@ package sweep
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -104,17 +105,32 @@ func (t *Table) checkComparable(row *Row, score trial.Score) error {
 		if len(other.Rungs) == 0 {
 			continue
 		}
-
-		err := other.last().CheckComparable(score, metrics.Named(t.Metric))
-		if theirs := other.last().Trained; err == nil && theirs != score.Trained {
-			err = fmt.Errorf("the first was trained on %d of the validation examples, and the second on %d; "+
-				"use a validation set that neither has seen", theirs, score.Trained)
-		}
-		if err != nil {
+		if err := other.last().CheckComparable(score, metrics.Named(t.Metric)); err != nil {
 			return job.BadInput(fmt.Errorf("the trials with %s and with %s are not ranked: %w", other.name(), row.name(), err))
 		}
 	}
 	return nil
+}
+
+// unrankLeaks takes the trials out of a rung that were trained on more validation examples than another, and returns them.
+func (t *Table) unrankLeaks(rung int) (unranked []*Row) {
+	fewest := math.MaxInt
+	for _, r := range t.Rows {
+		if rung < len(r.Rungs) {
+			fewest = min(fewest, r.Rungs[rung].Trained)
+		}
+	}
+
+	for i := range t.Rows {
+		r := &t.Rows[i]
+		if rung < len(r.Rungs) && r.Rungs[rung].Trained > fewest {
+			r.Failed = fmt.Sprintf("it is not ranked, because it was trained on %d validation examples, and another trial on %d",
+				r.Rungs[rung].Trained, fewest)
+			r.Rungs = r.Rungs[:rung]
+			unranked = append(unranked, r)
+		}
+	}
+	return unranked
 }
 
 // entrants returns the trials that train in a rung: the best of the previous rung. Ties go to the earlier trial.

@@ -61,10 +61,10 @@ func TestAnswersOfOllama(t *testing.T) {
 
 	equal := 0
 	for i, want := range must(m.Generate(t.Context(), options, questions...)) {
-		if got := askOllama(t, address, questions[i], maxTokens); got == strings.TrimSpace(want.Text) {
+		if got := askOllama(t, address, questions[i], maxTokens); got == strings.TrimSpace(want.Answer) {
 			equal++
 		} else {
-			t.Logf("%q: Ollama answers %q, and Carillon %q", questions[i], got, want.Text)
+			t.Logf("%q: Ollama answers %q, and Carillon %q", questions[i], got, want.Answer)
 		}
 	}
 
