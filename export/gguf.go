@@ -85,7 +85,7 @@ func modelfileOf(file string, tok *tokenizer.Tokenizer, systemMessage string) (t
 
 	if readsTools.MatchString(tok.ChatTemplate()) {
 		notes = append(notes, "the Modelfile's template has no tools, so Ollama refuses requests with them; "+
-			"llama-server --jinja uses the whole chat template")
+			"llama.cpp's server can use the whole chat template")
 	}
 
 	text += fmt.Sprintf("TEMPLATE \"\"\"%s\"\"\"\n", template)

@@ -102,11 +102,18 @@ func changedCopy(t *testing.T, name, keys string) string {
 	return dir
 }
 
-func TestEveryFamilyRefusesUnknownKeys(t *testing.T) {
-	for _, name := range []string{"gpt2", "bert-cls", "t5", "llama", "families/models/modernbert-cls", "families/models/gemma3-wrapped"} {
+func TestNoFamilyIgnoresUnknownKeysInSilence(t *testing.T) {
+	for _, name := range []string{"t5", "llama", "families/models/modernbert-cls", "families/models/gemma3-wrapped"} {
 		_, err := ReadTraits(changedCopy(t, name, `{"use_magic": false}`))
 		if !errorMatches(err, "use_magic is false") {
 			t.Errorf("%s: error %v, want one that names the key", name, err)
+		}
+	}
+
+	for _, name := range []string{"gpt2", "bert-cls"} {
+		traits, err := ReadTraits(changedCopy(t, name, `{"use_magic": false}`))
+		if warning := traits.UnknownKeysWarning(); err != nil || !strings.Contains(warning, "use_magic is false") {
+			t.Errorf("%s: warning %q, error %v; want a warning that names the key", name, warning, err)
 		}
 	}
 }

@@ -257,9 +257,10 @@ func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 		return err
 	}
 
+	choosesBest := p.Spec.LoadBestModelAtEnd || (p.Recipe.Has("max_loss_increase") && p.Spec.MaxLossIncrease > 0)
 	switch {
-	case p.Spec.HasValidation() && p.Report().Validation == 0 && p.Report().Dropped > 0:
-		return fmt.Errorf("every validation example is longer than sequence_len %d, and is dropped; raise it, or set val_set_size: 0",
+	case choosesBest && p.Spec.HasValidation() && p.Report().Validation == 0 && p.Report().Dropped > 0:
+		return fmt.Errorf("the best checkpoint cannot be chosen, because every validation example is longer than sequence_len %d: raise it",
 			p.Spec.SequenceLen)
 	case p.Spec.LoadBestModelAtEnd && p.Report().Validation == 0:
 		return errors.New("load_best_model_at_end: true needs validation examples; set val_set_size or test_datasets")

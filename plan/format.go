@@ -102,7 +102,7 @@ func (p *Plan) checkNotRendered(ctx context.Context, tok *tokenizer.Tokenizer) e
 
 	written := p.Recipe.Spec()
 	if slices.Concat(written.Datasets, written.TestDatasets)[i].Type != "" {
-		p.warn(problem + " unless you pass --chat")
+		p.warn(problem + " by default")
 		return nil
 	}
 	return fmt.Errorf("%s; use the column with the messages instead, or set the dataset's type: %s", problem, schema.TypeText)

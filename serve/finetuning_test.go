@@ -308,7 +308,7 @@ func TestFiles(t *testing.T) {
 // A new recipe key that takes a string could name a file. The server must refuse it, unless it is listed in areNoPaths.
 func TestNoKeyNamesAPath(t *testing.T) {
 	t.Parallel()
-	const areNoPaths = "split_by baseline balance_by source_prefix init_sha256 metric_for_best_model device_kind"
+	const areNoPaths = "split_by baseline balance_by source_prefix default_system_message init_sha256 metric_for_best_model device_kind"
 	s := start(t, newBase(t))
 	file := s.uploaded(answers)
 

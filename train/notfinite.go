@@ -47,11 +47,10 @@ func ParseNotFinite(err error) (_ *NotFiniteError, ok bool) {
 		return nil, false
 	}
 
-	e := &NotFiniteError{}
-	if e.Step, err = strconv.ParseUint(match[1], 10, 64); err != nil {
-		return nil, false
-	}
-	return e, match[2] == "" || json.Unmarshal([]byte(match[2]), &e.Examples) == nil
+	step, stepErr := strconv.ParseUint(match[1], 10, 64)
+	e := &NotFiniteError{Step: step}
+	hasValidExamples := match[2] == "" || json.Unmarshal([]byte(match[2]), &e.Examples) == nil
+	return e, stepErr == nil && hasValidExamples
 }
 
 // maxBlamed limits the examples in a NotFiniteError, whose text must fit into a heartbeat.

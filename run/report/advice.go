@@ -51,7 +51,7 @@ func (t Training) Advise() *run.Advice {
 	case doubt == "":
 		return nil
 	case t.Scores != nil && t.Scores.Main().RareClass != "":
-		return &run.Advice{Text: doubt + ". Score it on all records, by cross-validation: train it again with --folds 5"}
+		return &run.Advice{Text: doubt + ". Cross-validation with 5 folds would score it on all records"}
 	case t.Spec.IsFitted():
 		rate := recipe.LearningRate(job.Tuning{Method: "lora"}, t.Spec.TaskType, t.Width)
 		set := []string{"method=lora", fmt.Sprintf("learning_rate=%g", rate)}
