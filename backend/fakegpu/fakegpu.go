@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -23,10 +24,14 @@ type device struct {
 	limit     int64
 	temporary func(compute.Executable) int64
 	used      atomic.Int64
-	fault     Fault
-	speed     Speed
-	runs      atomic.Int64  // number of programs run so far
-	sending   chan struct{} // held during a timed copy to another device
+
+	stagingMu sync.Mutex
+	staging   []uint64 // holds a copy from another device on its way
+
+	fault   Fault
+	speed   Speed
+	runs    atomic.Int64  // number of programs run so far
+	sending chan struct{} // held during a timed copy to another device
 }
 
 // New wraps the host backend in a fake GPU with limit bytes of memory; 0 means no limit. The function temporary
@@ -94,20 +99,7 @@ func (d *device) newBuffer(number compute.DeviceNum, flat any, shape shapes.Shap
 // CopyFrom copies a buffer of another fake GPU to this one, whose number is to.
 func (d *device) CopyFrom(other compute.Buffer, to compute.DeviceNum) (compute.Buffer, error) {
 	source := other.(*buffer)
-	shape, err := source.Shape()
-	if err != nil {
-		return nil, err
-	}
-
-	flat := reflect.MakeSlice(reflect.SliceOf(shape.DType.GoType()), shape.Size(), shape.Size())
-	if err := source.Buffer.ToFlatData(flat.Interface()); err != nil {
-		return nil, err
-	}
-	if d.has(spoilsCopies) && flat.Len() > 0 {
-		*(*byte)(flat.UnsafePointer()) ^= 1
-	}
-
-	b, err := d.newBuffer(to, flat.Interface(), shape)
+	b, err := d.copyThroughStaging(source, to)
 	if err != nil {
 		return nil, err
 	}
@@ -118,6 +110,31 @@ func (d *device) CopyFrom(other compute.Buffer, to compute.DeviceNum) (compute.B
 		<-sender.sending
 	}
 	return b, nil
+}
+
+// copyThroughStaging copies a buffer by way of d.staging. A real GPU needs no host memory for this, so the fake one must not make
+// garbage that a test would count.
+func (d *device) copyThroughStaging(source *buffer, to compute.DeviceNum) (*buffer, error) {
+	shape, err := source.Shape()
+	if err != nil {
+		return nil, err
+	}
+
+	d.stagingMu.Lock()
+	defer d.stagingMu.Unlock()
+
+	if words := int(source.size/8) + 1; len(d.staging) < words {
+		d.staging = make([]uint64, words)
+	}
+	flat := reflect.SliceAt(shape.DType.GoType(), reflect.ValueOf(d.staging).UnsafePointer(), shape.Size())
+	if err := source.Buffer.ToFlatData(flat.Interface()); err != nil {
+		return nil, err
+	}
+
+	if d.has(spoilsCopies) && flat.Len() > 0 {
+		*(*byte)(flat.UnsafePointer()) ^= 1
+	}
+	return d.newBuffer(to, flat.Interface(), shape)
 }
 
 // has reports whether the device has a fault of this kind by now.
