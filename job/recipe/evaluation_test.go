@@ -16,11 +16,11 @@ func TestTheNumberOfEvaluationsFollowsTheTokens(t *testing.T) {
 		{name: "a small dataset", epoch: Rows{640, 64_000}, validation: Rows{160, 16_000}, changes: []string{"num_epochs=3"}, want: 3},
 		{name: "a million chats", epoch: Rows{1_000_000, 390_000_000}, validation: Rows{640, 250_000}, want: 20},
 		{name: "ten billion tokens", epoch: Rows{5_000_000, 10_000_000_000}, validation: Rows{125, 250_000}, want: 20},
-		{name: "the shortest long job", epoch: Rows{209_000, 20_900_000}, validation: Rows{1000, 100_000}, want: 10},
-		{name: "longer validation examples", epoch: Rows{190_000, 19_000_000}, validation: Rows{1000, 500_000}, want: 1},
+		{name: "the shortest long job", epoch: Rows{104_500, 10_450_000}, validation: Rows{1000, 100_000}, want: 10},
+		{name: "longer validation examples", epoch: Rows{95_000, 9_500_000}, validation: Rows{1000, 500_000}, want: 1},
 		{
 			name:  "eval_examples",
-			epoch: Rows{190_000, 19_000_000}, validation: Rows{1000, 500_000}, changes: []string{"eval_examples=100"}, want: 19,
+			epoch: Rows{95_000, 9_500_000}, validation: Rows{1000, 500_000}, changes: []string{"eval_examples=100"}, want: 19,
 		},
 	} {
 		f := facts(768, tt.epoch.Count, []int{100}, tt.validation.Count)

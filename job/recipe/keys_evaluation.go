@@ -115,7 +115,7 @@ func evaluationKeys() []key {
 // maxEvaluations limits the default number of evaluations. That many are enough for a loss curve.
 const maxEvaluations = 20
 
-// chooseEvalSteps evaluates as often as a twentieth of the job's tokens allows, but at most maxEvaluations times. A small dataset,
+// chooseEvalSteps evaluates as often as a twentieth of the job's work allows, but at most maxEvaluations times. A small dataset,
 // which is soon overfitted, is nevertheless evaluated once per epoch, unless its validation set has over a third of its size.
 func chooseEvalSteps(r *resolver) (any, string) {
 	const trainedPerEvaluated = 19
@@ -135,7 +135,14 @@ func chooseEvalSteps(r *resolver) (any, string) {
 	inJob := max(int(s.NumEpochs*float64(epoch.Count)), s.MaxSteps*r.batchSize())
 	perEpoch := max(epoch.Count, 3*evaluated)
 
-	evaluations := int(float64(inJob) * tokensPerRow / (trainedPerEvaluated * max(1, evaluatedTokens)))
+	// An evaluated token needs only the forward pass. Training adds about as much for the activations' gradients, and as much again
+	// for those of all weights (Kaplan et al., 2020, https://arxiv.org/abs/2001.08361, section 2.1).
+	passes := 2.0
+	if s.Method == "full" {
+		passes = 3
+	}
+
+	evaluations := int(float64(inJob) * tokensPerRow * passes / (trainedPerEvaluated * max(1, evaluatedTokens)))
 	afterSteps := max(1, evaluations-1) // One evaluation is that of step 0.
 	affordable := (inJob + afterSteps - 1) / afterSteps
 

@@ -51,7 +51,7 @@ func TestChoose(t *testing.T) {
 		{"ia3", facts(384, 16, short, 0), settings{1e-3, 0.1, 10, 8, 0, []int{24}}},
 		{"full\nsample_packing: true\nsequence_len: 64", facts(768, 5000, nil, 0), settings{5e-5, 0.1, 3, 8, 0, []int{64}}},
 		{"full", facts(384, 240, short, 500), settings{1e-4, 0.1, 3, 8, 90, []int{24}}},
-		{"full", facts(768, 2000, short, 100), settings{5e-5, 0.1, 3, 16, 125, []int{24}}},
+		{"full", facts(768, 2000, short, 100), settings{5e-5, 0.1, 3, 16, 47, []int{24}}},
 		{"full", facts(768, 5000, short, 0), settings{5e-5, 0.1, 3, 32, 0, []int{24}}},
 		{"full", facts(768, 5000, []int{510}, 0), settings{5e-5, 0.1, 3, 32, 0, []int{512}}},
 		{"lora", facts(768, 3000, short, 0), settings{1.1e-3, 0.1, 3, 16, 0, []int{24}}},
