@@ -5,8 +5,10 @@ does on real text.
 """
 import json
 import math
+import multiprocessing
 import random
 import shutil
+from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 
 
@@ -72,6 +74,12 @@ class Writer:
 
 def write_tiny_model(out):
     """Writes a Llama of two layers and width 16, with random weights and the tokenizer of SmolLM2-135M-Instruct."""
+    # On Linux, a child process inherits its parent's peak memory, so the measuring process must not import torch.
+    with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
+        pool.submit(save_tiny_model, out).result()
+
+
+def save_tiny_model(out):
     import torch
     from huggingface_hub import hf_hub_download
     from transformers import AutoConfig, AutoModelForCausalLM
