@@ -39,7 +39,14 @@ type File struct {
 
 // Create opens a new file, which Replace will put in place of the one at path.
 func Create(path string, mode os.FileMode) (*File, error) {
-	f, err := renameio.NewPendingFile(path, renameio.WithStaticPermissions(mode))
+	options := []renameio.Option{renameio.WithStaticPermissions(mode)}
+
+	// If the process is killed, a half-written key must not stay in the system's temporary directory, where nobody removes it.
+	if isPrivate := mode&0o077 == 0; isPrivate {
+		options = append(options, renameio.WithTempDir(filepath.Dir(path)))
+	}
+
+	f, err := renameio.NewPendingFile(path, options...)
 	if err != nil {
 		return nil, err
 	}
