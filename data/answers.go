@@ -1,9 +1,7 @@
 package data
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"iter"
 	"slices"
 	"strings"
@@ -51,54 +49,6 @@ func emptyAnswerWarnings(r Report) []string {
 		return nil
 	}
 	return []string{plural(r.EmptyCompletions, "completion") + " without text: the model learns to give empty answers"}
-}
-
-// repeatedAnswers returns the fraction of the training answers' 4-grams of tokens that also occur in another answer. An answer is a
-// run of tokens with a loss. Its first 4-grams are padded, so that an answer of one word counts, too.
-func repeatedAnswers(rows []shard.Example) float64 {
-	type occurrences struct {
-		count                   int
-		firstAnswer, lastAnswer int
-	}
-
-	padding := [4]int32{shard.Ignore, shard.Ignore, shard.Ignore, shard.Ignore}
-	found := map[[4]int32]occurrences{}
-	answer := 0
-
-	// A duplicate of an example makes memorizing only easier, so it does not count as another answer.
-	seen := map[string]bool{}
-
-	for _, row := range rows {
-		key := fmt.Sprint(row.Tokens)
-		if seen[key] || row.Validation {
-			continue
-		}
-		seen[key] = true
-
-		gram := padding
-		for _, label := range row.Labels {
-			if label == shard.Ignore {
-				gram = padding
-				continue
-			}
-			if gram == padding {
-				answer++
-			}
-
-			gram = [4]int32{gram[1], gram[2], gram[3], label}
-			before := found[gram]
-			found[gram] = occurrences{count: before.count + 1, firstAnswer: cmp.Or(before.firstAnswer, answer), lastAnswer: answer}
-		}
-	}
-
-	var repeated, all int
-	for _, o := range found {
-		all += o.count
-		if o.firstAnswer != o.lastAnswer {
-			repeated += o.count
-		}
-	}
-	return float64(repeated) / float64(max(1, all))
 }
 
 // InAnswers returns those of some texts that occur in the answer of an example, outside its reasoning.

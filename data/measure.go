@@ -12,7 +12,6 @@ import (
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
-	"carillon/shard"
 )
 
 // Measure adds the number and the lengths of the examples to facts, the properties from which the recipe's defaults are
@@ -82,9 +81,7 @@ func (c *Corpus) measureLengths(
 		}
 	}
 
-	needsLengths := recipe.NeedsLengths(r, spec)
-	needsAnswers := recipe.NeedsAnswers(spec, facts.Tokens)
-	if !needsLengths && !needsAnswers {
+	if !recipe.NeedsLengths(r, spec) {
 		return nil
 	}
 
@@ -92,21 +89,6 @@ func (c *Corpus) measureLengths(
 	rows, report, err := c.tokenizeRows(ctx, settings, tok, 0)
 	if err != nil {
 		return err
-	}
-
-	if needsAnswers {
-		var all []shard.Example // The dataset is small.
-		err := rows.each(ctx, "comparing the answers", func(row shardRow) error {
-			all = append(all, row.Example)
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-		facts.Tokens.RepeatedAnswers = repeatedAnswers(all)
-	}
-	if !needsLengths {
-		return nil
 	}
 
 	measureRows(rows.rowSummary, minSequenceLen(tok), &facts.Tokens)

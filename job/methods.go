@@ -36,7 +36,6 @@ type Method struct {
 	FullModel     bool // the result is a full model instead of an adapter, unless a linear model is fitted
 	Merges        bool // the adapter can be merged into the base model
 	InitFrom      bool // training can continue from an existing adapter
-	LearnsSlowly  bool // it trains so few parameters that it needs many steps, and hardly memorizes
 	ChangesOutput bool // the untrained adapter already changes the model's output
 
 	Section string // the recipe key of the method's settings, if it has any
@@ -104,7 +103,6 @@ var Methods = []Method{
 		Examples:      200,
 		LearningRate:  1e-2,
 		RateByOutput:  map[tasks.Output]float64{tasks.TargetTokens: 1}, // T5's embeddings have a standard deviation above 10
-		LearnsSlowly:  true,
 		InitFrom:      true,
 		ChangesOutput: true,
 		Section:       "prompt",
@@ -117,7 +115,6 @@ var Methods = []Method{
 		Examples:      200,
 		LearningRate:  1e-2,
 		RateByOutput:  map[tasks.Output]float64{tasks.TargetTokens: 0.1},
-		LearnsSlowly:  true,
 		InitFrom:      true,
 		ChangesOutput: true,
 		OtherRate: &OtherRate{
@@ -133,7 +130,6 @@ var Methods = []Method{
 		Use:          "the smallest files",
 		Aliases:      []string{"IA3"},
 		LearningRate: 1e-3,
-		LearnsSlowly: true,
 		Merges:       true,
 		InitFrom:     true,
 		Section:      "ia3",
@@ -144,7 +140,6 @@ var Methods = []Method{
 		Use:          "a cheap strong baseline",
 		Aliases:      []string{"bias-only"},
 		LearningRate: 5e-4,
-		LearnsSlowly: true,
 		FullModel:    true,
 	},
 	{

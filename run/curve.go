@@ -127,6 +127,17 @@ func (c Curve) validationDip() (dip Collapse) {
 	return dip
 }
 
+// Overfits reports whether the validation loss has clearly risen from its minimum, while the training loss has fallen.
+func (c Curve) Overfits() bool {
+	if len(c) == 0 {
+		return false
+	}
+
+	first, last := c.Ends()
+	dip := c.validationDip()
+	return last < first && dip.Best > 0 && dip.Last > clearlyWorse*dip.Best
+}
+
 // IsStillFalling reports whether the run has ended too early: its loss fell by a tenth in the last fifth of the
 // steps, or it had fewer than 50 steps. It returns false if the validation loss has risen from its minimum.
 func (c Curve) IsStillFalling() bool {

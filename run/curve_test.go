@@ -81,7 +81,7 @@ func TestAJobThatExportsItsBestCheckpointIsNotToldToDoSo(t *testing.T) {
 	}
 
 	got := Health{ExportsBest: true}.Of(curve, 5)
-	if len(got) != 1 || !strings.HasSuffix(got[0], "train for fewer epochs") {
+	if len(got) != 1 || !strings.HasSuffix(got[0], "fewer epochs would only save time") {
 		t.Errorf("the warnings are %q", got)
 	}
 }

@@ -183,9 +183,9 @@ func (h *Health) SeeValidation(m train.Metrics) string {
 		best = "highest"
 	}
 
-	remedy := "train for fewer epochs"
-	if !h.ExportsBest {
-		remedy += ", or set load_best_model_at_end: true to export the best checkpoint instead of the last"
+	remedy := "train for fewer epochs, or set load_best_model_at_end: true to export the best checkpoint instead of the last"
+	if h.ExportsBest {
+		remedy = "the best checkpoint is kept, so fewer epochs would only save time"
 	}
 	return fmt.Sprintf("the model overfits: its validation %s was %s after step %d (%.4f), and %.4f after step %d; %s",
 		name, best, h.bestStep, name.Of(h.best), name.Of(*m.EvalLoss), m.Step, remedy)

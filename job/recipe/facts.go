@@ -107,10 +107,6 @@ type Tokens struct {
 	Examples int  // number of examples per epoch, excluding datasets with replay: true
 	OnlyText bool // all examples are plain text
 
-	// RepeatedAnswers is the fraction of the answers' 4-grams of tokens that also occur in another answer. It is measured
-	// only if NeedsAnswers is true.
-	RepeatedAnswers float64
-
 	// Records is a histogram of the records' lengths before truncation. Plain text is not counted. It serves to raise
 	// the default sequence_len so that a decoder's answers are not cut off, and is nil for jobs that do not do that.
 	Records LengthCounts
@@ -143,12 +139,6 @@ type Rows struct{ Count, Tokens int }
 
 // Longest is the length of a dataset's longest example and of its longest target, in tokens.
 type Longest struct{ Example, Target int }
-
-// NeedsAnswers reports whether a default of the recipe depends on Tokens.RepeatedAnswers. A large dataset gives enough steps anyway.
-func NeedsAnswers(s job.Spec, t Tokens) bool {
-	const largeDataset = 2000
-	return CanMemorize(s) && !t.OnlyText && t.Examples < largeDataset
-}
 
 // NeedsLengths reports whether a default of the recipe depends on the lengths in Tokens. Measuring them takes a pass of the
 // tokenizer over all examples. s is the spec resolved from r with the facts that are known so far.

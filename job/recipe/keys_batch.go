@@ -111,18 +111,10 @@ const (
 	// lane gets half as many lanes.
 	usualLanes = 8
 
-	// The default batch size grows up to maxBatch, as long as an epoch still has stepsPerEpoch steps. LoRA tolerates
-	// larger batches less well than full fine-tuning (Schulman et al., 2025, "LoRA Without Regret"), which goes on to
-	// maxFullBatch, as in Tulu 3 and Alpaca. Such a batch needs largeBatchSteps steps in an epoch: in a short run, its
-	// higher learning rate does not make up for the fewer steps (docs/results.md#default-hyperparameters).
-	maxBatch        = 32
-	maxFullBatch    = 128
-	stepsPerEpoch   = 125
-	largeBatchSteps = 1000
-
-	// For the same reason, LoRA on text or chats exceeds textLoRABatch only if an epoch still has textLoRASteps steps.
-	textLoRABatch = 16
-	textLoRASteps = 160
+	// The default batch size grows with the data up to maxBatch. LoRA tolerates larger batches less well than full fine-tuning
+	// (Schulman et al., 2025, "LoRA Without Regret"), which goes on to maxFullBatch, as in Tulu 3 and Alpaca.
+	maxBatch     = 32
+	maxFullBatch = 128
 
 	// A task with a classification or regression head gets a batch size of at least headBatch, provided that there
 	// are headBatchExamples examples or more. An example with only one label gives a noisy gradient, and in a batch
@@ -154,36 +146,31 @@ const (
 )
 
 // batchSizeForData returns the batch size that suits the size of the dataset.
+//
+// A batch above the critical size costs loss, and that size grows about as the square root of the data (Zhang et al., 2024,
+// https://arxiv.org/abs/2410.21676). The default is a quarter of that root, rounded down to a power of two, which can be divided
+// into lanes of any memory budget and evenly among devices.
 func (r *resolver) batchSizeForData() int {
-	switch {
-	case r.facts.Tokens.Examples == 0:
-		return usualLanes
-	case r.spec.SamplePacking:
-		// A packed row already holds several examples, so any more than the usual rows make a large batch.
-		return roundBatch(min(r.facts.Tokens.Epoch.Count/largeBatchSteps, r.largestBatch()))
-	case r.spec.TaskType == tasks.GRPO: // each prompt becomes many rows, one per sampled answer
+	task := r.spec.TaskType
+	if task == tasks.GRPO && r.facts.Tokens.Examples > 0 { // each prompt becomes many rows, one per sampled answer
 		return usualLanes / 2
 	}
 
-	task := r.spec.TaskType
 	examples := r.facts.Tokens.Examples
+	if r.spec.SamplePacking {
+		examples = r.facts.Tokens.Epoch.Count
+	}
 
-	batch := examples / stepsPerEpoch
+	batch := min(int(math.Sqrt(float64(examples)))/4, r.largestBatch())
+	batch = 1 << (bits.Len(uint(max(batch, usualLanes))) - 1)
+
 	switch {
 	case task.Output() == tasks.Vector: // the other examples may serve as negatives
-		batch = max(batch, min(maxBatch, examples/minVectorSteps))
+		return max(batch, min(maxBatch, examples/minVectorSteps/usualLanes*usualLanes))
 	case task.HasHead() && examples >= headBatchExamples:
-		batch = max(batch, headBatch)
+		return max(batch, headBatch)
 	}
-
-	limit := maxBatch
-	switch {
-	case r.spec.Method == "full":
-		limit = min(max(maxBatch, examples/largeBatchSteps), r.largestBatch())
-	case isTextLoRA(r.spec):
-		limit = min(max(textLoRABatch, examples/textLoRASteps), maxBatch)
-	}
-	return roundBatch(min(batch, limit))
+	return batch
 }
 
 // largestBatch returns the limit of the default batch size for any amount of data.
@@ -193,18 +180,6 @@ func (r *resolver) largestBatch() int {
 	}
 	return maxBatch
 }
-
-// roundBatch rounds a batch size down to one that divides well into lanes.
-func roundBatch(batch int) int {
-	if batch > maxBatch {
-		// A power of two can be divided into lanes of any memory budget, and evenly among devices.
-		return 1 << (bits.Len(uint(batch)) - 1)
-	}
-	return usualLanes * max(1, batch/usualLanes)
-}
-
-// isTextLoRA reports whether a job trains LoRA to continue text or chats. Its batch size and learning rate have their own rules.
-func isTextLoRA(s job.Spec) bool { return s.Method == "lora" && s.TaskType == tasks.CausalLM }
 
 // targetBatchSize returns the batch size that the defaults of lanes and micro_batch_size aim for.
 func (r *resolver) targetBatchSize() int {
@@ -350,23 +325,21 @@ func chooseEpochs(r *resolver) (any, string) {
 		return epochs, r.ifTrained("as usual")
 	case epochs < defaults.MinEpochs:
 		return epochs, r.ifTrained("the dataset is large")
+	case r.facts.Tokens.Epoch.Count > 0 && r.facts.Tokens.Validation.Count == 0 && r.spec.TaskType.PredictsTokens():
+		return epochs, r.ifTrained("the data is small; without a validation set, overfitting goes unnoticed")
 	case epochs == defaults.MaxEpochs:
 		return epochs, r.ifTrained("the data is small")
 	}
 	return epochs, r.ifTrained("for enough steps")
 }
 
-// CanMemorize reports whether a job's task and method can learn a small dataset by heart within a few epochs.
-func CanMemorize(s job.Spec) bool {
-	return s.TaskType == tasks.CausalLM && !job.MethodNamed(s.Method).LearnsSlowly
-}
-
-// wouldMemorize reports whether more epochs, or a higher learning rate, would make a decoder memorize a small dataset instead of
-// learning from it. That is so if its answers vary. If they mostly repeat each other, as those of a persona or a set of labels do,
-// the model is meant to learn their words, and needs the steps (docs/results.md#default-hyperparameters).
-func (r *resolver) wouldMemorize() bool {
-	answersVary := r.facts.Tokens.RepeatedAnswers < 0.5
-	return CanMemorize(r.spec) && answersVary
+// epochExamples returns the number of examples in an epoch. A long text counts once for each row that it is split into.
+func (r *resolver) epochExamples() int {
+	t := r.facts.Tokens
+	if t.OnlyText {
+		return max(t.Examples, t.Epoch.Count)
+	}
+	return t.Examples
 }
 
 // epochsForData returns the number of epochs that gives the task enough steps, within the task's limits. The
@@ -385,11 +358,7 @@ func (r *resolver) epochsForData() float64 {
 		}
 	}
 
-	if r.wouldMemorize() {
-		steps = 0
-	}
-
-	enough := math.Ceil(float64(steps*r.batchSize()) / float64(r.facts.Tokens.Examples))
+	enough := math.Ceil(float64(steps*r.batchSize()) / float64(r.epochExamples()))
 	epochs := min(max(defaults.MinEpochs, enough), defaults.MaxEpochs)
 
 	// For hundreds of thousands of chats, Tulu 3 uses two epochs, and the recipes of Tinker and Axolotl mostly use one.

@@ -123,26 +123,26 @@ func chooseLabels(r *resolver) (any, string) {
 	return headLabels, ""
 }
 
+// minClassSize is the least number of examples that a class counts as, for its weight. A smaller class may be a labeling mistake,
+// and the weight of its examples would be huge.
+const minClassSize = 10
+
 // chooseBalance weights the classes if one of them is rare, unless the recipe weights its datasets.
 func chooseBalance(r *resolver) (any, string) {
-	// A class with fewer examples than this may be a labeling mistake, and its weight would be huge.
-	const minWeighted = 10
-
 	sizes := slices.Sorted(maps.Values(r.facts.Data.Classes))
 	hasEveryClass := len(sizes) > 0 && len(sizes) >= len(r.spec.Labels)
 	if !hasEveryClass || r.spec.HasWeights() {
 		return nil, ""
 	}
 
-	smallest := sizes[0]
-	if smallest < minWeighted || !job.IsRare(smallest, slices.Max(sizes)) {
+	if !job.IsRare(max(minClassSize, sizes[0]), slices.Max(sizes)) {
 		return nil, ""
 	}
 	return "weights", "a class is rare; none turns it off"
 }
 
-// chooseClassWeights gives a class with k of the n examples the weight n / (classes * k), so that the weights of all
-// examples add up to n. This is scikit-learn's class_weight="balanced".
+// chooseClassWeights gives each class a weight in inverse proportion to its size, such that the weights of all n examples add up to
+// n. Unless a class is smaller than minClassSize, this is scikit-learn's class_weight="balanced": n / (classes * size).
 func chooseClassWeights(r *resolver) (any, string) {
 	counts := r.facts.Data.Classes
 	if r.spec.Balance != "weights" || counts == nil {
@@ -154,9 +154,15 @@ func chooseClassWeights(r *resolver) (any, string) {
 		n += count
 	}
 
+	// A class below the minimum size counts as a fraction of a class.
+	classes := 0.0
+	for _, label := range r.spec.Labels {
+		classes += min(1, float64(max(1, counts[label]))/minClassSize)
+	}
+
 	var weights []float64
 	for _, label := range r.spec.Labels {
-		weights = append(weights, float64(n)/float64(len(r.spec.Labels)*max(1, counts[label])))
+		weights = append(weights, float64(n)/(classes*float64(max(minClassSize, counts[label]))))
 	}
 	return weights, ""
 }

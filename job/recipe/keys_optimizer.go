@@ -214,8 +214,8 @@ func chooseLearningRate(r *resolver) (any, string) {
 		return 1, ""
 	}
 
-	examples := r.facts.Tokens.Examples
-	if s.Method != "lora" || s.TaskType == tasks.GRPO || r.wouldMemorize() || examples == 0 {
+	examples := r.epochExamples()
+	if s.Method != "lora" || s.TaskType == tasks.GRPO || examples == 0 {
 		return rate, reason
 	}
 
@@ -239,7 +239,7 @@ func batchRateFactor(s job.Spec) float64 {
 
 	// This is the batch size up to which the rates in job.Methods apply unchanged.
 	reference := maxBatch
-	if isTextLoRA(s) {
+	if s.Method == "lora" && s.TaskType == tasks.CausalLM {
 		reference = usualLanes
 	}
 	return min(max(1, math.Sqrt(float64(max(1, s.Lanes*s.MicroBatchSize))/float64(reference))), 2)

@@ -31,8 +31,9 @@ func TestChoose(t *testing.T) {
 		mails = append(mails, slices.Repeat([]int{20 + n}, 20-n)...)
 	}
 
-	persona := facts(384, 16, short, 0)
-	persona.Tokens.RepeatedAnswers = 0.7
+	book := facts(384, 1, short, 0)
+	book.Tokens.OnlyText = true
+	book.Tokens.Epoch.Count = 1000
 
 	type settings struct {
 		rate, warmup, epochs float64
@@ -44,31 +45,32 @@ func TestChoose(t *testing.T) {
 		facts  Facts
 		want   settings
 	}{
-		{"lora", facts(384, 240, mails, 60), settings{1.5e-3, 0.1, 3, 8, 30, []int{32, 40}}},
-		{"lora", facts(64, 240, short, 0), settings{3e-3, 0.1, 3, 8, 0, []int{24}}},
-		{"lora", facts(384, 16, short, 0), settings{1.5e-3, 0.1, 3, 8, 0, []int{24}}},
-		{"lora", persona, settings{3e-3, 0.1, 10, 8, 0, []int{24}}},
+		{"lora", facts(384, 240, mails, 60), settings{1.5e-3, 0.1, 4, 8, 30, []int{32, 40}}},
+		{"lora", facts(64, 240, short, 0), settings{3e-3, 0.1, 4, 8, 0, []int{24}}},
+		{"lora", facts(384, 16, short, 0), settings{3e-3, 0.1, 10, 8, 0, []int{24}}},
+		{"lora", book, settings{1.5e-3, 0.1, 3, 8, 0, []int{24}}},
 		{"ia3", facts(384, 16, short, 0), settings{1e-3, 0.1, 10, 8, 0, []int{24}}},
-		{"full\nsample_packing: true\nsequence_len: 64", facts(768, 5000, nil, 0), settings{5e-5, 0.1, 3, 8, 0, []int{64}}},
-		{"full", facts(384, 240, short, 500), settings{1e-4, 0.1, 3, 8, 90, []int{24}}},
-		{"full", facts(768, 2000, short, 100), settings{5e-5, 0.1, 3, 16, 47, []int{24}}},
-		{"full", facts(768, 5000, short, 0), settings{5e-5, 0.1, 3, 32, 0, []int{24}}},
-		{"full", facts(768, 5000, []int{510}, 0), settings{5e-5, 0.1, 3, 32, 0, []int{512}}},
-		{"lora", facts(768, 3000, short, 0), settings{1.1e-3, 0.1, 3, 16, 0, []int{24}}},
-		{"lora", facts(768, 4000, short, 0), settings{1.3e-3, 0.1, 3, 24, 0, []int{24}}},
-		{"lora", facts(768, 5120, short, 0), settings{1.5e-3, 0.1, 3, 32, 0, []int{24}}},
+		{"full\nsample_packing: true\nsequence_len: 64", facts(768, 5000, nil, 0), settings{5e-5, 0.1, 3, 16, 0, []int{64}}},
+		{"full", facts(384, 240, short, 500), settings{1e-4, 0.1, 4, 8, 120, []int{24}}},
+		{"full", facts(768, 2000, short, 100), settings{5e-5, 0.1, 3, 8, 94, []int{24}}},
+		{"full", facts(768, 5000, short, 0), settings{5e-5, 0.1, 3, 16, 0, []int{24}}},
+		{"full", facts(768, 20_000, []int{510}, 0), settings{5e-5, 0.1, 3, 32, 0, []int{512}}},
+		{"lora", facts(768, 4095, short, 0), settings{7.5e-4, 0.1, 3, 8, 0, []int{24}}},
+		{"lora", facts(768, 4096, short, 0), settings{1.1e-3, 0.1, 3, 16, 0, []int{24}}},
+		{"lora", facts(768, 16_384, short, 0), settings{1.5e-3, 0.1, 3, 32, 0, []int{24}}},
+		{"lora", facts(768, 400_000, short, 0), settings{1.5e-3, 0.1, 2, 32, 0, []int{24}}},
 		{"lora", facts(4096, 50_000, []int{510}, 0), settings{2.8e-4, 0.1, 2, 32, 0, []int{512}}},
 		{"full", facts(4096, 63_999, short, 0), settings{9.4e-6, 0.1, 2, 32, 0, []int{24}}},
 		{"full", facts(4096, 127_999, short, 0), settings{1.3e-5, 0.1, 2, 64, 0, []int{24}}},
 		{"full", facts(4096, 500_000, short, 0), settings{1.9e-5, 0.1, 1, 128, 0, []int{24}}},
 		{"full\nsequence_len: 4096", facts(4096, 128_000, []int{4096}, 0), settings{9.4e-6, 0.1, 2, 32, 0, []int{4096}}},
-		{"full\nbatch_size: 1024", facts(4096, 5000, short, 0), settings{1.9e-5, 0.1, 3, 1024, 0, []int{24}}},
-		{"full\ntask_type: dpo", facts(4096, 5000, short, 0), settings{9.4e-7, 0.1, 1, 32, 0, []int{24}}},
-		{"full\nlanes: 2\neval_steps: 0", facts(768, 5000, short, 500), settings{5e-5, 0.1, 3, 32, 0, []int{24}}},
+		{"full\nbatch_size: 1024", facts(4096, 5000, short, 0), settings{1.9e-5, 0.1, 10, 1024, 0, []int{24}}},
+		{"full\ntask_type: dpo", facts(4096, 5000, short, 0), settings{9.4e-7, 0.1, 1, 16, 0, []int{24}}},
+		{"full\nlanes: 2\neval_steps: 0", facts(768, 5000, short, 500), settings{5e-5, 0.1, 3, 16, 0, []int{24}}},
 		{"full\nnum_epochs: 100", facts(768, 80, short, 20), settings{5e-5, 0.1, 100, 8, 50, []int{24}}},
-		{"lora", facts(4096, 60, append(short, 500), 0), settings{1.4e-4, 0.1, 3, 8, 0, []int{24, 512}}},
+		{"lora", facts(4096, 60, append(short, 500), 0), settings{1.9e-4, 0.1, 10, 8, 0, []int{24, 512}}},
 		{"lora\nlearning_rate: 1e-5", facts(384, 500, append(short, 25), 0), settings{1e-5, 0.1, 3, 8, 0, []int{24, 32}}},
-		{"full\nwarmup_steps: 3\nmax_steps: 9\nsequence_len: 64", facts(384, 5000, short, 60), settings{1e-4, 0, 0, 32, 0, []int{24}}},
+		{"full\nwarmup_steps: 3\nmax_steps: 9\nsequence_len: 64", facts(384, 5000, short, 60), settings{1e-4, 0, 0, 16, 0, []int{24}}},
 	} {
 		for _, machines := range []string{"", "\nnodes: 2\nmax_nodes: 16"} {
 			s := resolved(t, recipeOf(t, recipe+tt.recipe+machines), tt.facts)
@@ -80,6 +82,26 @@ func TestChoose(t *testing.T) {
 			if err := checkSpec(s); err != nil {
 				t.Errorf("%s: %v", tt.recipe, err)
 			}
+		}
+	}
+}
+
+func TestATinyClassCountsAsTenExamples(t *testing.T) {
+	for _, tt := range []struct {
+		classes map[string]int
+		want    []float64
+	}{
+		{map[string]int{"a": 80, "b": 20, "c": 20}, []float64{0.5, 2, 2}},
+		{map[string]int{"a": 80, "b": 15, "c": 5}, []float64{0.5, 8.0 / 3, 4}},
+		{map[string]int{"a": 30, "b": 30, "c": 1}, nil},
+	} {
+		f := facts(384, 100, []int{20}, 0)
+		f.Data.Labels = []string{"a", "b", "c"}
+		f.Data.Classes = tt.classes
+
+		got := resolved(t, recipeOf(t, small+"\ntask_type: seq_cls"), f).ClassWeights
+		if !slices.Equal(got, tt.want) {
+			t.Errorf("%v: the weights are %v, want %v", tt.classes, got, tt.want)
 		}
 	}
 }

@@ -60,10 +60,10 @@ func (t Training) Advise() *run.Advice {
 			set = append(set, "pooling=")
 		}
 		return try("Try a method that trains the model itself", set...)
-	case t.wasTooShort() && t.Steps >= t.advisedSteps():
-		return try("Try more examples: with more epochs, the model may only memorize these")
+	case t.Task.IsJudgedByLoss() && t.Curve.Overfits():
+		return try("Try more examples: with more steps, the model only memorizes these")
 	case t.wasTooShort():
-		return try("Try more steps", fmt.Sprint("max_steps=", t.advisedSteps()))
+		return try("Try more steps", fmt.Sprint("max_steps=", recipe.MinSteps))
 	}
 	return try("Try another learning rate", fmt.Sprintf("learning_rate=%.2g", t.otherRate()))
 }
@@ -159,19 +159,6 @@ func (t Training) wasTooShort() bool {
 	// The planner doubles the default rate for small datasets. Allow a factor of 2.5, so that such a rate counts as usual.
 	hasUsualRate := t.Spec.LearningRate < 2.5*t.defaultRate()
 	return t.Steps < fewSteps || (hasUsualRate && t.Steps < recipe.MinSteps)
-}
-
-// advisedSteps returns the steps for a run that was too short. A model that can memorize its examples is not advised to go beyond
-// the usual epochs, unless its recipe or the default has done so already.
-func (t Training) advisedSteps() uint64 {
-	usual := t.Spec.Batching
-	usual.MaxSteps = 0
-	usual.NumEpochs = t.Spec.TaskType.Defaults().MinEpochs
-
-	if t.Examples == nil || !recipe.CanMemorize(t.Spec) || t.Spec.NumEpochs > usual.NumEpochs {
-		return recipe.MinSteps
-	}
-	return min(recipe.MinSteps, usual.TotalSteps(t.Examples.Train))
 }
 
 func (t Training) defaultRate() float64 {

@@ -145,16 +145,21 @@ func TestACollapseIsToldFromOverconfidence(t *testing.T) {
 	}
 }
 
-func TestADecoderIsNotToldToMemorize(t *testing.T) {
-	for steps, want := range map[uint64]string{5: "max_steps=15", 15: ""} {
+func TestAModelThatOverfitsIsNotToldToTrainLonger(t *testing.T) {
+	for lastLoss, want := range map[float64]string{1.9: "Try more steps", 3: "Try more examples"} {
 		scores := judged(answered([2][2]int{{5, 5}, {5, 5}}), metrics.NoBetter)
-		training := Training{Record: run.Record{Steps: steps, Examples: &run.Examples{Train: 40}, Scores: scores}}
+		training := Training{Record: run.Record{Steps: 10, Task: tasks.CausalLM, Scores: scores}}
 		training.Spec.Datasets = []job.Dataset{{}}
-		training.Spec.TaskType = tasks.CausalLM
-		training.Spec.Batching = job.Batching{Lanes: 8, MicroBatchSize: 1}
 
-		if advice := training.Advise(); advice == nil || strings.Join(advice.Set, " ") != want {
-			t.Errorf("after %d steps: advice %+v, want the setting %q", steps, advice, want)
+		for i := range 10 {
+			training.Curve = append(training.Curve, train.Metrics{Loss: float64(10 - i)})
+			training.Curve[i].Step = uint64(i + 1)
+		}
+		training.Curve[4].EvalLoss = new(2.0)
+		training.Curve[9].EvalLoss = &lastLoss
+
+		if advice := training.Advise(); advice == nil || !strings.Contains(advice.Text, want) {
+			t.Errorf("with the last validation loss %g: advice %+v, want %q", lastLoss, advice, want)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-"""Compares default hyperparameters with alternatives, by the test loss of runs that share their data and their seed.
+"""Compares default hyperparameters with alternatives, by the test score of runs that share their data and their seed.
 Exits with 1 if a default is worse than its alternative by more than the spread of the seeds, or if compression costs more than 1 %
 of what training gains. Finished runs are kept in OUT, and an interrupted run resumes from its checkpoint."""
 import argparse
@@ -68,6 +68,18 @@ def phrasebank(data, count):
     return split(tasks.TASKS["phrasebank"].read(data)[0], count, 500)
 
 
+def emotions(data, count):
+    """The comments of GoEmotions that have one label. Its 28 classes have a long tail."""
+    records = [dict(r, label=r["label"][0]) for r in tasks.TASKS["goemotions"].read(data)[0] if len(r["label"]) == 1]
+    train, test = split(records, count, 1500)
+    known = {r["label"] for r in train}
+    return train, [r for r in test if r["label"] in known]
+
+
+def restaurants(data, count):
+    return split([dict(prompt=r["text"], completion=r["label"]) for r in tasks.TASKS["e2e"].read(data)[0]], count, 100)
+
+
 def preferences(data, count):
     return split(tasks.short_preferences(data), count, 40)
 
@@ -78,16 +90,20 @@ class Job:
     records: int
     keys: dict  # of the recipe
     backend: str = "cpu"
+    metric: str = "loss"  # any other is better if higher
 
 
 JOBS = {
     "chats": Job(chats, 200, CHAT_MODEL),
+    "few-chats": Job(chats, 50, CHAT_MODEL),
     "persona": Job(persona, 60, CHAT_MODEL),
     "lora": Job(sentences, 4000, dict(SMALL_DECODER, method="lora")),
     "lora-32": Job(sentences, 4000, dict(SMALL_DECODER, method="lora", batch_size=32)),
     "full": Job(phrases, 64000, dict(TINY_DECODER, method="full")),
     "full-128": Job(phrases, 64000, dict(TINY_DECODER, method="full", batch_size=128)),
     "classifier": Job(phrasebank, 300, dict(base_model=tasks.MINILM, method="lora")),
+    "long-tail": Job(emotions, 600, dict(base_model=tasks.MINILM, method="lora"), metric="macro_f1"),
+    "prompt": Job(restaurants, 200, dict(base_model="distilbert/distilgpt2", method="prompt", val_set_size=0)),
     "gpu-classifier": Job(phrasebank, 300, dict(base_model=tasks.MINILM, method="lora"), "fakegpu"),
     "gpu-chats": Job(chats, 50, CHAT_MODEL, "fakegpu"),
     "gpu-dpo": Job(preferences, 96, dict(CHAT_MODEL, task_type="dpo", val_set_size=0), "fakegpu"),
@@ -102,11 +118,14 @@ class Comparison:
 
 
 COMPARISONS = {
-    "epochs-chats": Comparison("chats", dict(num_epochs=5)),
+    "epochs-chats": Comparison("chats", dict(num_epochs=3)),
+    "epochs-few-chats": Comparison("few-chats", dict(num_epochs=3, learning_rate=1e-3)),
     "epochs-persona": Comparison("persona", dict(num_epochs=3, learning_rate=1e-3)),
-    "batch-lora": Comparison("lora", dict(batch_size=8, lanes=1)),  # More lanes would only be slower.
+    "batch-lora": Comparison("lora", dict(batch_size=24)),
     "rate-lora": Comparison("lora-32", dict(learning_rate=7.5e-4)),
-    "batch-full": Comparison("full", dict(batch_size=32)),
+    "batch-full": Comparison("full", dict(batch_size=64)),
+    "class-weights": Comparison("long-tail", dict(balance="none")),
+    "rate-prompt": Comparison("prompt", dict(learning_rate=0.01)),
     "q8-full": Comparison("full-128", dict(compression="q32"), share_of_gain=0.01),
     "q8-classifier": Comparison("classifier", dict(compression="q32")),
     "bf16-classifier": Comparison("gpu-classifier", dict(bf16=False)),
@@ -168,38 +187,39 @@ def train(args, directory, keys, backend="cpu"):
 
 
 def result(args, name, keys, seed):
-    """Trains a job with some keys changed, and returns its directory and the test loss of its exported model."""
+    """Trains a job with some keys changed, and returns its directory and the test score of its exported model."""
     def run():
         job = JOBS[name]
         directory = args.out / "-".join([name, str(seed), *keys, args.carillon.hash])
         for file, records in zip(("train.jsonl", "test.jsonl"), job.read(args.data, job.records)):
             write_records(directory / file, records)
         train(args, directory, dict(job.keys | keys, seed=seed), job.backend)
-        return dict(directory=directory.name, loss=test_loss(args, directory, "run"))
+        return dict(directory=directory.name, score=test_score(args, directory, "run", job.metric))
 
     return Results(args.out / "convergence.jsonl").get(run, job=name, keys=keys, seed=seed, binary=args.carillon.hash)
 
 
-def test_loss(args, directory, model):
-    return json.loads(args.carillon.run(directory, "eval", model, "test.jsonl", "--json"))["metrics"]["loss"]
+def test_score(args, directory, model, metric="loss"):
+    return json.loads(args.carillon.run(directory, "eval", model, "test.jsonl", "--json"))["metrics"][metric]
 
 
 def compare(args, name):
     """Prints a row of the table, and returns whether the default holds."""
     c = COMPARISONS[name]
+    metric = JOBS[c.job].metric
     seeds = args.seeds[:1] if c.share_of_gain else args.seeds
     pairs = [[result(args, c.job, keys, seed) for keys in ({}, c.alternative)] for seed in seeds]
-    default, alternative = ([run["loss"] for run in side] for side in zip(*pairs))
+    default, alternative = ([run["score"] for run in side] for side in zip(*pairs))
 
     allowed = max(alternative) - min(alternative)
     if c.share_of_gain:
-        untuned = test_loss(args, args.out / pairs[0][0]["directory"], JOBS[c.job].keys["base_model"])
+        untuned = test_score(args, args.out / pairs[0][0]["directory"], JOBS[c.job].keys["base_model"])
         allowed = c.share_of_gain * (untuned - alternative[0])
 
     difference = statistics.mean(default) - statistics.mean(alternative)
-    cells = (", ".join(f"{loss:.4f}" for loss in side) for side in (default, alternative))
-    print(f"| {name} | {' | '.join(cells)} | {difference:+.4f} | {allowed:.4f} |", flush=True)
-    return difference <= allowed
+    cells = (", ".join(f"{score:.4f}" for score in side) for side in (default, alternative))
+    print(f"| {name} | {metric} | {' | '.join(cells)} | {difference:+.4f} | {allowed:.4f} |", flush=True)
+    return (difference if metric == "loss" else -difference) <= allowed
 
 
 def main():
@@ -217,7 +237,7 @@ def main():
     if TINY_DECODER["base_model"] in bases and not (args.out / "tiny/run/model").exists():
         pretrain_tiny_decoder(args, args.out / "tiny")
 
-    print("| test loss | default | alternative | difference | allowed |\n" + "|---" * 5 + "|")
+    print("| comparison | metric | default | alternative | difference | allowed |\n" + "|---" * 6 + "|")
     return "\n".join([f"{name}: the default is worse" for name in args.rows if not compare(args, name)]) or None
 
 
