@@ -15,6 +15,7 @@ import (
 	"carillon/export/gguf"
 	"carillon/export/inspect"
 	"carillon/job"
+	"carillon/model/vocabulary"
 	"carillon/predict"
 	"carillon/run"
 	"carillon/run/report"
@@ -295,7 +296,7 @@ func (x exporter) mergeAdapter(ctx context.Context, adapter string) (export.Scal
 		x.env.Note(note)
 	}
 
-	base, err := x.locateBase(ctx, info.Base)
+	base, err := x.locateBase(ctx, info.Base, info.Vocabulary)
 	if err != nil {
 		return export.Scaled{}, err
 	}
@@ -338,16 +339,21 @@ func (x exporter) scaleModel(ctx context.Context, model string) (export.Scaled, 
 	if err != nil {
 		return export.Scaled{}, err
 	}
-	base, err := x.locateBase(ctx, named)
+	added, err := export.ReadVocabulary(model)
+	if err != nil {
+		return export.Scaled{}, err
+	}
+
+	base, err := x.locateBase(ctx, named, added)
 	if err != nil {
 		return export.Scaled{}, err
 	}
 	return export.ScaleModel(x.Out, base, model, *x.Scale)
 }
 
-// locateBase returns the directory of the base model. x.Base takes precedence, then the run's recipe, and then
-// recordedBase, the name that is stored with the trained model.
-func (x exporter) locateBase(ctx context.Context, recordedBase string) (string, error) {
+// locateBase returns the directory of the base model, with the added tokens. x.Base takes precedence, then the run's recipe, and
+// then recordedBase, the name that is stored with the trained model.
+func (x exporter) locateBase(ctx context.Context, recordedBase string, added job.Vocabulary) (string, error) {
 	name := recordedBase
 	if x.run != nil {
 		// Prefer the path in the run's recipe, which is still valid after the run and the base model have been moved together.
@@ -364,8 +370,10 @@ func (x exporter) locateBase(ctx context.Context, recordedBase string) (string, 
 		return "", job.BadInput(fmt.Errorf("%s does not say which model it was trained from, so %w", x.dir, predict.ErrNoBase))
 	}
 
-	err = x.env.Locate(ctx, &base)
-	return base, job.BadInput(err)
+	if err := x.env.Locate(ctx, &base); err != nil {
+		return "", job.BadInput(err)
+	}
+	return vocabulary.Extend(ctx, base, added)
 }
 
 // writeReference writes the export's verify.json, unless NoReference is set.

@@ -28,7 +28,7 @@ func (a *AdapterInfo) takeCopies(tensors []safetensors.Tensor) []safetensors.Ten
 func (a AdapterInfo) copiedModule(tensor string) (path string, isCopy bool) {
 	key := strings.TrimPrefix(tensor, peftPrefix)
 	if path, isBaseLayer := strings.CutSuffix(key, ".base_layer.weight"); isBaseLayer {
-		return path, true
+		return strings.TrimSuffix(path, ".token_adapter"), true
 	}
 
 	path, isWeight := strings.CutSuffix(key, ".weight")

@@ -247,7 +247,7 @@ func (a AdapterInfo) writePEFT(dir string, config any, tensors []safetensors.Ten
 		if err := os.WriteFile(filepath.Join(tmp, adapterConfigFile), text, 0o644); err != nil {
 			return err
 		}
-		if err := a.writeSentenceFiles(tmp); err != nil {
+		if err := a.writeTokenizer(tmp); err != nil {
 			return err
 		}
 		return a.writeMetadata(tmp)

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -212,11 +213,19 @@ func CheckFit(tensors []safetensors.Tensor, trainables []checkpoint.Param) error
 func checkSameSection(ours, theirs job.Tuning, tensors []safetensors.Tensor) error {
 	switch {
 	case ours.LoRA != nil && theirs.LoRA != nil:
-		return checkSameScale(ours, theirs, tensors)
+		return errors.Join(checkSameTokens(*ours.LoRA, *theirs.LoRA), checkSameScale(ours, theirs, tensors))
 	case ours.Bottleneck != nil && theirs.Bottleneck != nil:
 		return checkSameBottleneck(*ours.Bottleneck, *theirs.Bottleneck)
 	}
 	return nil // The other methods have no options that change what given tensors compute.
+}
+
+func checkSameTokens(ours, theirs job.LoRA) error {
+	if maps.EqualFunc(ours.TrainableTokenIndices, theirs.TrainableTokenIndices, slices.Equal) {
+		return nil
+	}
+	return fmt.Errorf("its trainable_token_indices are %v, and the recipe's are %v; remove the key",
+		theirs.TrainableTokenIndices, ours.TrainableTokenIndices)
 }
 
 func checkSameScale(ours, theirs job.Tuning, tensors []safetensors.Tensor) error {

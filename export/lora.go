@@ -53,6 +53,7 @@ type loraConfig struct {
 	TargetModules     modules            `json:"target_modules"`
 	TargetParameters  []string           `json:"target_parameters"`
 	TaskType          *string            `json:"task_type"`
+	TrainableTokens   tokenIndices       `json:"trainable_token_indices"`
 	UseDoRA           bool               `json:"use_dora"`
 	UseRSLoRA         bool               `json:"use_rslora"`
 }
@@ -64,8 +65,7 @@ var peftDefaults = map[string]any{
 	"eva_config": nil, "kasa_config": nil, "layer_replication": nil,
 	"loftq_config": map[string]any{}, "lora_bias": false, "lora_ga_config": nil, "megatron_config": nil,
 	"megatron_core": "megatron.core", "monteclora_config": nil, "qalora_group_size": 16,
-	"trainable_token_indices": nil, "use_bdlora": nil,
-	"use_qalora": false, "velora_config": nil,
+	"use_bdlora": nil, "use_qalora": false, "velora_config": nil,
 }
 
 // MarshalJSON encodes the configuration together with the keys of peftDefaults.
@@ -119,6 +119,25 @@ func (l *layers) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
+// tokenIndices are token ids by module. PEFT may write only a list, which is for the token embeddings.
+type tokenIndices map[string][]int
+
+// inputEmbeddings stands for the module of the token embeddings, until the base model is known.
+const inputEmbeddings = "input_embeddings"
+
+// UnmarshalJSON reads a list or an object.
+func (t *tokenIndices) UnmarshalJSON(data []byte) error {
+	var ids []int
+	if json.Unmarshal(data, &ids) != nil {
+		return json.Unmarshal(data, (*map[string][]int)(t))
+	}
+
+	if len(ids) > 0 {
+		*t = tokenIndices{inputEmbeddings: ids}
+	}
+	return nil
+}
+
 // writeLoRA writes a LoRA adapter to dir in PEFT's format. The tensors must have PEFT's names and shapes. Besides the
 // LoRA matrices, they include any trained biases, the modules_to_save and a classifier's head.
 func writeLoRA(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum string, err error) {
@@ -153,6 +172,7 @@ func (a AdapterInfo) lora(adapted []string) loraConfig {
 		TargetModules:     l.TargetModules,
 		TargetParameters:  l.TargetParameters,
 		TaskType:          peftTask(a.TaskType),
+		TrainableTokens:   l.TrainableTokenIndices,
 		UseDoRA:           l.UseDoRA,
 		UseRSLoRA:         l.UseRSLoRA,
 	}
@@ -223,6 +243,8 @@ func (a AdapterInfo) loraTensors(tensors []safetensors.Tensor) (map[string]map[s
 				byModule[path] = map[string]safetensors.Tensor{}
 			}
 			byModule[path][suffix] = t
+		case strings.HasSuffix(t.Name, methods.TokenRowsSuffix) && l.TrainableTokenIndices != nil:
+			// Its shape is checked against the base model.
 		case !isTrained(l, t.Name):
 			return nil, fmt.Errorf("tensor %q does not belong to a LoRA adapter with bias %q and modules_to_save %q",
 				t.Name, l.Bias, l.ModulesToSave)

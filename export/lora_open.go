@@ -14,7 +14,7 @@ import (
 var unsupportedKeys = []string{
 	"alora_invocation_tokens", "arrow_config", "kasa_config", "layer_replication",
 	"layers_pattern", "lora_bias", "monteclora_config",
-	"trainable_token_indices", "use_bdlora", "use_qalora", "velora_config",
+	"use_bdlora", "use_qalora", "velora_config",
 }
 
 // emptyValues are the JSON values that leave an option unset.
@@ -72,6 +72,8 @@ func (c loraConfig) info() (AdapterInfo, error) {
 		UseDoRA:           c.UseDoRA,
 		UseRSLoRA:         c.UseRSLoRA,
 		ModulesToSave:     extraModulesToSave(c.ModulesToSave, task.HasHead()),
+
+		TrainableTokenIndices: c.TrainableTokens,
 	}
 	return AdapterInfo{
 		Settings:    Settings{Tuning: job.Tuning{Method: "lora", LoRA: l}, TaskType: task},

@@ -289,11 +289,11 @@ func (m *merger) inOldHead(name string, shape []int) bool {
 	return m.task != "" && methods.InHead(name) && !sameShape
 }
 
-// changes reports whether the adapter changes one of these modules.
+// changes reports whether the adapter changes one of these modules, other than in token rows, which tied modules share.
 func (m *merger) changes(modules ...string) bool {
 	for key := range m.trained {
 		for _, path := range modules {
-			if strings.HasPrefix(key, peftPrefix+path+".") {
+			if strings.HasPrefix(key, peftPrefix+path+".") && !strings.HasSuffix(key, methods.TokenRowsSuffix) {
 				return true
 			}
 		}

@@ -44,6 +44,15 @@ func openRenamed(dir, baseDir string) (AdapterInfo, []safetensors.Tensor, error)
 	}
 
 	traits := model.Traits(baseDir) // An invalid base model is reported when it is loaded.
+	if l := info.LoRA; l != nil {
+		l.TrainableTokenIndices = withKeys(l.TrainableTokenIndices, func(module string) string {
+			if module == inputEmbeddings {
+				module = traits.Table
+			}
+			return nn.LastModule(module)
+		})
+	}
+
 	var renamed []safetensors.Tensor
 	for _, t := range tensors {
 		name := strings.TrimPrefix(t.Name, peftPrefix)

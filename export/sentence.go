@@ -74,9 +74,10 @@ func writeEmbeddingModules(dir, srcDir string, settings Settings) error {
 	return modules.WithPrompts(settings.Input.Prompts).Write(dir, srcDir, traits.Width, maxLength, settings.head.layer)
 }
 
-// writeSentenceFiles adds the tokenizer and modules that sentence-transformers needs to load an embedding or reranker adapter.
-func (a AdapterInfo) writeSentenceFiles(dir string) error {
-	if writerFor(a.TaskType).modules == nil {
+// writeTokenizer adds the tokenizer to an adapter with new tokens, and to an embedding or reranker adapter. For the latter, it also adds
+// the modules that sentence-transformers needs.
+func (a AdapterInfo) writeTokenizer(dir string) error {
+	if writerFor(a.TaskType).modules == nil && a.Vocabulary.IsEmpty() {
 		return nil
 	}
 

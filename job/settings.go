@@ -24,6 +24,9 @@ type LoRA struct {
 	AlphaPattern map[string]float64 `json:"alpha_pattern,omitempty"`
 	// ModulesToSave are modules to train fully and to save with the adapter.
 	ModulesToSave []string `json:"modules_to_save,omitempty"`
+	// TrainableTokenIndices are the ids of [tokens whose embeddings are trained](../guides/chat.md#new-tokens) while the other rows stay
+	// frozen, by module, such as {embed_tokens: [7], lm_head: [7]}. A tied head shares the rows of the embeddings.
+	TrainableTokenIndices map[string][]int `json:"trainable_token_indices,omitempty"`
 	// Bias says which biases to train: none, all or lora_only (the biases of the modules with LoRA).
 	Bias string `json:"bias"`
 	// UseRSLoRA turns on rank-stabilized LoRA: the update is multiplied by LoraAlpha / sqrt(R).

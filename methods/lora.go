@@ -108,6 +108,10 @@ func (l LoRA) Check(modules, parameters []string) error {
 		return err
 	}
 
+	if err := l.checkTokenModules(modules, parameters); err != nil {
+		return err
+	}
+
 	selected, err := l.checkParameters(parameters)
 	if err != nil || !l.refuseUnmatched {
 		return err
@@ -204,6 +208,9 @@ func (l LoRA) Rank(path string) int { return l.ranks.valueFor(path, l.R) }
 
 // Linear adds the correction to a targeted layer.
 func (l LoRA) Linear(p nn.Params, m nn.Linear) *Node {
+	if l.trainsTokensOf(p.Path(), m) {
+		return l.logitsWithTokens(p, m)
+	}
 	if !l.targets.changesLinear(p.Path(), m) && !l.targetsParameter(m.Name) {
 		return m.Apply(m.X)
 	}
@@ -250,6 +257,12 @@ func (l LoRA) checkedRank(path string, in, out int) int {
 // [R, V] starts at zero, B [d, R] normal. There is no dropout.
 func (l LoRA) Embedding(p nn.Params, e nn.Lookup) *Node {
 	path := p.Path()
+	if l.tokensOf(e.Owner) != nil {
+		return l.embeddingWithTokens(p, e)
+	}
+
+	l.refuseTokensIn(path)
+
 	x := nn.Embedding(e.Table, e.IDs)
 	if !l.targets.has(path) {
 		return x

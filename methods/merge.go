@@ -34,6 +34,10 @@ func (l LoRA) Merge(w Tensor, inOut bool, trained map[string]Tensor) (used []str
 		return nil, nil
 	}
 
+	if rows := trained[peftPrefix+path+TokenRowsSuffix]; rows.Name != "" {
+		return []string{rows.Name}, mergeTokens(w, rows, l.tokensOf(path))
+	}
+
 	key := peftPrefix + path
 	a := trained[key+".lora_A.weight"]
 	b := trained[key+".lora_B.weight"]

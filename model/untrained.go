@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"carillon/internal/safetensors"
+	"carillon/methods"
+	"carillon/nn"
 )
 
 const (
@@ -35,7 +37,14 @@ const (
 // is a *safetensors.MissingError that names the rows to fetch.
 func CannotLearnToken(settings Settings, token int32) (bool, error) {
 	traits := Traits(settings.BaseModel)
-	if settings.ReinitWeights || settings.trainsHead(traits.LMHead) {
+	head := traits.LMHead
+	if traits.Tied {
+		head = traits.Table
+	}
+
+	// LoRA unties a module that it changes as a whole, whereas single rows and all weights stay shared.
+	trainsShared := settings.TrainsToken(head, token) && (settings.LoRA == nil || !settings.ChangesModule(head))
+	if settings.ReinitWeights || settings.TrainsToken(traits.LMHead, token) || trainsShared {
 		return false, nil
 	}
 
@@ -44,11 +53,6 @@ func CannotLearnToken(settings Settings, token int32) (bool, error) {
 		return false, nil //nolint:nilerr // Inspect reports it.
 	}
 	defer files.Close()
-
-	head := traits.LMHead
-	if traits.Tied {
-		head = traits.Table
-	}
 
 	for _, tensor := range files.Tensors() {
 		isHead := traits.ParamName(tensor.Name) == head+".weight" && len(tensor.Shape) == 2 && tensor.DType.Float()
@@ -59,13 +63,23 @@ func CannotLearnToken(settings Settings, token int32) (bool, error) {
 	return false, nil
 }
 
-// trainsHead reports whether the method is certain to change the language model's head. name is the head's module.
-func (s Settings) trainsHead(name string) bool {
+// TrainsToken reports whether the method changes a token's row in a module, which is the token embeddings or the head.
+func (s Settings) TrainsToken(module string, token int32) bool {
+	if s.LoRA != nil && slices.Contains(s.LoRA.TrainableTokenIndices[nn.LastModule(module)], int(token)) {
+		return true
+	}
+	return s.ChangesModule(module)
+}
+
+// ChangesModule reports whether the method is certain to change all rows of the token embeddings or the head, given by its path.
+func (s Settings) ChangesModule(name string) bool {
 	if s.LoRA != nil {
-		return slices.Contains(s.LoRA.ModulesToSave, name) || slices.Contains(s.LoRA.TargetModules, name)
+		method, _ := methods.New(s.ForMethod()) // Inspect reports invalid settings.
+		lora, ok := method.(methods.LoRA)
+		return ok && lora.ChangesModule(name)
 	}
 	if s.Method != "full" {
-		return s.Method == "feature"
+		return s.Method == "feature" && name == Traits(s.BaseModel).LMHead
 	}
 
 	return len(s.UnfrozenParameters) == 0 || slices.ContainsFunc(s.UnfrozenParameters, func(pattern string) bool {

@@ -56,8 +56,9 @@ type Embeddings interface {
 
 // Lookup is an embedding table and the ids to look up.
 type Lookup struct {
-	Table *Node // [V, d]
-	IDs   *Node // int32 [B, T]
+	Table *Node  // [V, d]
+	IDs   *Node  // int32 [B, T]
+	Owner string // for token embeddings, the path of the module that stores the table; otherwise ""
 }
 
 // Inputs is a method that changes the input of the first block (prompt tuning) or its
@@ -113,12 +114,14 @@ type Residual struct {
 
 // EmbeddingOf looks up ids (int32 [B, T]) in the table [V, d] of module p, and returns the embeddings [B, T, d]. They
 // include any change that the fine-tuning method makes.
-func EmbeddingOf(p Params, table, ids *Node) *Node {
+func EmbeddingOf(p Params, table, ids *Node) *Node { return lookUp(p, Lookup{Table: table, IDs: ids}) }
+
+func lookUp(p Params, e Lookup) *Node {
 	p.b.modules = append(p.b.modules, p.path)
 	if m, ok := p.b.method.(Embeddings); ok {
-		return m.Embedding(p, Lookup{Table: table, IDs: ids})
+		return m.Embedding(p, e)
 	}
-	return Embedding(table, ids)
+	return Embedding(e.Table, e.IDs)
 }
 
 // ChangeInputs lets the method change the sequence for the first block.

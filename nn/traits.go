@@ -92,7 +92,7 @@ func (t Tokens) Embed(p Params, ids *Node) *Node { return t.EmbedIn(t.Table, p, 
 // EmbedIn returns the token embeddings of ids, as computed by a module that shares the table, such as T5's encoder.
 func (t Tokens) EmbedIn(module string, p Params, ids *Node) *Node {
 	table := t.weight(p.As(TokenEmbeddings), module, t.Table)
-	return Scale(EmbeddingOf(p.In(module), table, ids), t.EmbedScale)
+	return Scale(lookUp(p.In(module), Lookup{Table: table, IDs: ids, Owner: t.Table}), t.EmbedScale)
 }
 
 // Logits returns x·Eᵀ [..., V] for hidden states x [..., d], where E is the table, or the head's own
@@ -200,3 +200,6 @@ func (n Names) UnusedAs(tensor string) UnusedTensors {
 	}
 	return UnusedTensors{}
 }
+
+// LastModule returns the last part of a module's path, such as embed_tokens for model.embed_tokens.
+func LastModule(path string) string { return path[strings.LastIndex(path, ".")+1:] }

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
-	"strings"
 	"syscall"
 
 	"carillon/export"
@@ -17,6 +16,7 @@ import (
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/sentence"
+	"carillon/nn"
 )
 
 // readPooling reads how the base model pools hidden states into an embedding (its sentence-transformers modules), so
@@ -119,8 +119,7 @@ func (p *Plan) inspectBase(ctx context.Context) (err error) {
 
 // pooler returns the module name of the base model's pooler layer, as lora.modules_to_save would list it.
 func (p *Plan) pooler() string {
-	path := model.Traits(p.Spec.BaseModel).Pooler
-	return path[strings.LastIndex(path, ".")+1:]
+	return nn.LastModule(model.Traits(p.Spec.BaseModel).Pooler)
 }
 
 func (p *Plan) savesPooler() bool {
@@ -133,7 +132,8 @@ func (p *Plan) noteBase() {
 	if p.Base.HeadNote != "" && !usesAdapterHead {
 		p.notes = append(p.notes, p.Base.HeadNote)
 	}
-	if isConverted := hub.SourceOf(p.Spec.BaseModel) != p.Spec.BaseModel; isConverted && !p.Spec.ExportsFullModel() {
+	unextended := hub.Unextended(p.Spec.BaseModel)
+	if isConverted := hub.SourceOf(unextended) != unextended; isConverted && !p.Spec.ExportsFullModel() {
 		p.notes = append(p.notes, "transformers cannot open some old pytorch_model.bin files and their config.json; "+
 			"if so, export a merged model, or load the adapter onto the converted copy in "+p.Spec.BaseModel)
 	}

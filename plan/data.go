@@ -278,7 +278,7 @@ func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 	if err := p.checkNotRendered(ctx, tok); err != nil {
 		return err
 	}
-	return p.checkAddedTokens(ctx, env, tok)
+	return p.planTokens(ctx, env, tok)
 }
 
 // readWatched reads the files on which the nodes measure forgetting.

@@ -27,6 +27,7 @@ import (
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/model"
+	"carillon/model/vocabulary"
 	"carillon/objectives/grader"
 	"carillon/run"
 	"carillon/run/lineage"
@@ -125,6 +126,10 @@ func Continue(ctx context.Context, env run.Env, r recipe.Recipe, saved job.Spec)
 
 func (p *Plan) continueFrom(ctx context.Context, env run.Env, saved job.Spec) (*Plan, error) {
 	p.Resume = true
+	if saved.InitFrom != "" {
+		p.facts.Adapter.Vocabulary = saved.Vocabulary
+	}
+
 	_ = p.inheritSplit(ctx, env) // A resumed job no longer needs the earlier run's result, and its keys are compared with saved.
 	if err := p.locate(ctx, env); err != nil {
 		return nil, job.BadInput(err)
@@ -251,15 +256,33 @@ func (p *Plan) locate(ctx context.Context, env run.Env) (err error) {
 		}
 	}
 
-	client := env.Hub()
-	client.DeferWeights = env.DeferWeights
-	if p.facts.Base.Dir, err = client.Locate(ctx, p.Spec.BaseModel); err != nil {
-		return err
+	if p.Spec.InitFrom != "" && !p.Resume {
+		// Reading the adapter reports invalid metadata.
+		p.facts.Adapter.Vocabulary, _ = export.ReadVocabulary(cmp.Or(p.facts.Adapter.Dir, p.Spec.InitFrom))
 	}
 	if err := p.resolve(); err != nil {
 		return err
 	}
-	return checkIsModel(p.facts.Base.Dir)
+	return p.locateBase(ctx, env)
+}
+
+// locateBase fetches the base model, and adds the recipe's tokens to it.
+func (p *Plan) locateBase(ctx context.Context, env run.Env) error {
+	// The embeddings can only be resized where the weights are.
+	needsWeights := !p.Spec.Vocabulary.IsEmpty() && !p.weightsOptional
+
+	client := env.Hub()
+	client.DeferWeights = env.DeferWeights && !needsWeights
+	dir, err := client.Locate(ctx, p.Spec.BaseModel)
+	if err != nil {
+		return err
+	}
+	if err := checkIsModel(dir); err != nil {
+		return err
+	}
+
+	p.facts.Base.Dir, err = vocabulary.Extend(ctx, dir, p.Spec.Vocabulary)
+	return errors.Join(err, p.resolve())
 }
 
 // readAdapter reads the configuration of the adapter that init_from names, if any.

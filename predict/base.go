@@ -28,7 +28,7 @@ func (m *Model) Base(ctx context.Context) (*Model, error) {
 		return m.fineTunedBase(ctx)
 	}
 
-	b, err := m.loader.openBase(ctx, m.BaseName, m.BaseBits)
+	b, err := m.loader.openBase(ctx, m.BaseName, m.BaseBits, m.vocabulary)
 	if err != nil {
 		return nil, err
 	}
@@ -158,7 +158,7 @@ func NetworkAtStart(ctx context.Context, m *Model, base *infer.Base, s model.Set
 			bits = s.BaseBits()
 		}
 
-		if base, err = m.loader.openBase(ctx, name, bits); err != nil {
+		if base, err = m.loader.openBase(ctx, name, bits, m.vocabulary); err != nil {
 			return nil, err
 		}
 	}

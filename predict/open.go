@@ -30,6 +30,7 @@ import (
 	"carillon/model/feature"
 	"carillon/model/feature/words"
 	"carillon/model/sentence"
+	"carillon/model/vocabulary"
 	"carillon/predict/infer"
 	"carillon/run"
 )
@@ -150,6 +151,8 @@ func (l *loader) open(ctx context.Context, a NamedModel, baseOverride string) (m
 		attachRun(m, r)
 	}
 
+	m.vocabulary, _ = export.ReadVocabulary(m.Dir) // Opening the model reports invalid metadata.
+
 	switch inspect.KindOf(m.Dir) {
 	case inspect.Words:
 		return m, openWords(m)
@@ -205,10 +208,13 @@ func (l *loader) locate(ctx context.Context, name string) (string, error) {
 	return dir, job.BadInput(err)
 }
 
-// openBase loads a full model, unless it is already loaded with the same quantization.
-func (l *loader) openBase(ctx context.Context, name string, bits int) (*infer.Base, error) {
+// openBase loads a full model with added tokens, unless it is already loaded with the same tokens and quantization.
+func (l *loader) openBase(ctx context.Context, name string, bits int, added job.Vocabulary) (*infer.Base, error) {
 	dir, err := l.locate(ctx, name)
 	if err != nil {
+		return nil, err
+	}
+	if dir, err = vocabulary.Extend(ctx, dir, added); err != nil {
 		return nil, err
 	}
 
@@ -273,7 +279,7 @@ func (l *loader) close() (err error) {
 // openFull loads the full model in m.Dir into m.
 func (l *loader) openFull(ctx context.Context, m *Model) error {
 	bits := l.chooseBits(m, l.options.BaseBits)
-	b, err := l.openBase(ctx, m.Dir, bits)
+	b, err := l.openBase(ctx, m.Dir, bits, job.Vocabulary{})
 	if err != nil {
 		return err
 	}
@@ -383,7 +389,7 @@ func (l *loader) attachBase(ctx context.Context, m *Model, override, storedName 
 	m.BaseBits = l.chooseBits(m, storedBits)
 	m.BaseName = cmp.Or(override, m.BaseName, storedName)
 
-	b, err := l.openBase(ctx, m.BaseName, m.BaseBits)
+	b, err := l.openBase(ctx, m.BaseName, m.BaseBits, m.vocabulary)
 	if _, isInput := errors.AsType[*job.InputError](err); isInput && override == "" {
 		return nil, fmt.Errorf("%s: %w: %w", m.Name, ErrNoBase, err)
 	}

@@ -3,7 +3,6 @@ package hub
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,15 +13,9 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"time"
-
-	"github.com/gofrs/flock"
-	"golang.org/x/sys/unix"
 
 	"carillon/internal/bounded"
-	"carillon/internal/diskcache"
 	"carillon/internal/durable"
-	"carillon/internal/filesystem"
 	"carillon/internal/safetensors"
 	"carillon/internal/torchfile"
 )
@@ -31,9 +24,6 @@ import (
 const (
 	torchFile      = "pytorch_model.bin"
 	torchIndexFile = torchFile + ".index.json"
-
-	convertedDir = "converted"
-	sourceSuffix = ".source" // The file with this suffix, beside a converted directory, has the original's path.
 )
 
 var torchWeights = regexp.MustCompile(`^(\d+_Dense/)?pytorch_model(-\d+-of-\d+)?\.bin(\.index\.json)?$`)
@@ -59,36 +49,11 @@ func (c Client) withSafetensors(ctx context.Context, dir string) (string, error)
 		return dir, nil
 	}
 
-	source, err := filepath.Abs(dir)
-	if err != nil {
-		return "", err
+	converted, isNew, err := derive(ctx, convertedDir, "", dir, files, func(tmp string) error { return c.convertAll(ctx, tmp, dir, files) })
+	if isNew {
+		fmt.Fprintf(c.Progress, "converted the %s of %s to safetensors, in %s\n", torchFile, Portable(dir), converted)
 	}
-	converted, err := convertedPath(source, files)
-	if err != nil {
-		return "", err
-	}
-	if err := os.MkdirAll(filepath.Dir(converted), 0o755); err != nil {
-		return "", err
-	}
-
-	lock := flock.New(converted + ".lock")
-	defer lock.Close()
-	if _, err := lock.TryLockContext(ctx, 100*time.Millisecond); err != nil && !filesystem.LacksLocks(err) {
-		return "", err
-	}
-	if _, err := os.Stat(converted); err == nil {
-		return converted, nil
-	}
-
-	if err := durable.WriteFile(converted+sourceSuffix, []byte(source), 0o644); err != nil {
-		return "", err
-	}
-	if err := durable.ReplaceDir(converted, func(tmp string) error { return c.convertAll(ctx, tmp, dir, files) }); err != nil {
-		return "", err
-	}
-
-	fmt.Fprintf(c.Progress, "converted the %s of %s to safetensors, in %s\n", torchFile, Portable(dir), converted)
-	return converted, nil
+	return converted, err
 }
 
 // withModelType completes the config.json of a BERT that is older than the key model_type. Other configurations stay as they are.
@@ -101,41 +66,6 @@ func withModelType(config []byte) []byte {
 		return config
 	}
 	return bytes.Replace(config, []byte("{"), []byte(`{"model_type": "bert",`), 1)
-}
-
-// convertedPath returns a path in the cache that changes with any of the source's files.
-func convertedPath(source string, files []string) (string, error) {
-	h := sha256.New()
-	for _, file := range files {
-		name := filepath.Join(source, file)
-
-		var status unix.Stat_t
-		if err := unix.Stat(name, &status); err != nil {
-			return "", &os.PathError{Op: "stat", Path: name, Err: err}
-		}
-		if status.Mode&unix.S_IFMT != unix.S_IFREG {
-			return "", fmt.Errorf("%s is not a regular file", name)
-		}
-
-		// Archives and cp -p set the modification time, but nothing can set the time of the last status change.
-		fmt.Fprintln(h, name, status.Size, status.Ctim)
-	}
-
-	root, err := diskcache.Root()
-	return filepath.Join(root, convertedDir, fmt.Sprintf("%.12x", h.Sum(nil))), err
-}
-
-// SourceOf returns the directory that dir was converted from, or dir itself.
-func SourceOf(dir string) string {
-	if filepath.Base(filepath.Dir(dir)) != convertedDir {
-		return dir
-	}
-
-	source, err := bounded.ReadFile(dir+sourceSuffix, bounded.Config)
-	if err != nil {
-		return dir
-	}
-	return string(source)
 }
 
 // convertAll converts or copies the files of the directory source into dir.

@@ -117,7 +117,7 @@ func exists(name string) bool {
 // Portable converts the directory of a cached model back to its name on the Hub, as NAME@COMMIT. It returns any other
 // path unchanged. Trained models refer to their base model in this form, because the cached directory may be deleted.
 //
-// A copy that Locate has converted counts as its original.
+// A converted or extended copy counts as its original.
 func Portable(dir string) string {
 	dir = SourceOf(dir)
 

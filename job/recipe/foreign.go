@@ -65,11 +65,10 @@ var foreignKeys = []foreignKey{
 			"nvfp4_* llmcompressor use_onebitllms",
 		"the only quantization is that of load_in_4bit (NF4) and load_in_8bit, of a regular checkpoint",
 	},
-	{
-		unsupported,
-		"special_tokens tokens add_tokens add_special_tokens eos_token pad_token resize_vocab resize_token_embeddings_to_32x",
-		"the tokens are those of the base model's tokenizer",
-	},
+	{different, "add_tokens", "write tokens, with a list"},
+	{different, "add_special_tokens", "write special_tokens: {additional_special_tokens: LIST}"},
+	{different, "eos_token pad_token", "write it under special_tokens, as in special_tokens: {eos_token: TEXT}"},
+	{unsupported, "resize_vocab resize_token_embeddings_to_32x", "the embeddings grow by just the rows that new tokens need"},
 	{
 		unsupported,
 		"processor_type image_* video_* audio_* media_dir freeze_vision_tower freeze_multi_modal_projector freeze_language_model " +
@@ -107,7 +106,7 @@ var foreignKeys = []foreignKey{
 	{
 		unsupported,
 		"peft pissa_* oft_* relora* lisa_* jagged_restart_* lora_fan_in_fan_out s2_attention lora.lora_bias lora.layers_pattern " +
-			"lora.layer_replication lora.trainable_token_indices",
+			"lora.layer_replication",
 		"Carillon lacks this method or option",
 	},
 

@@ -29,7 +29,7 @@ func whole(t *testing.T) job.Spec {
 func TestIdentityStaysTheSame(t *testing.T) {
 	s := whole(t)
 	id := Identity(s, [32]byte{1}, [32]byte{2})
-	const want = "735fe37eb84ebe6718705482fb1d36fbc57ef1f871e410a36737093d9aec3610"
+	const want = "35fa2e29ed9ee951bff6f4934662f9706a60e000f69419d174689761be8b18cb"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}

@@ -192,6 +192,23 @@ func loraKeys() []key {
 			},
 			remote: anyValue,
 		},
+		{
+			name: "lora.trainable_token_indices",
+			doc:  "the new tokens, and those with a loss that the base model never learned",
+			choose: func(r *resolver) (any, string) {
+				if r.facts.Base.TokenRows == nil {
+					return nil, ""
+				}
+				return r.facts.Base.TokenRows, "the base model has not learned these tokens"
+			},
+			check: func(r *resolver) string {
+				return checkEach(r.spec.LoRA.TrainableTokenIndices, "distinct ids from 0", func(_ string, ids []int) bool {
+					distinct := slices.Compact(slices.Sorted(slices.Values(ids)))
+					return len(ids) > 0 && len(distinct) == len(ids) && distinct[0] >= 0
+				})
+			},
+			remote: anyValue,
+		},
 		{name: "lora.bias", value: "none", reason: asInPEFT, choices: oneOf("none", "all", "lora_only"), optional: true, remote: anyValue},
 		{name: "lora.use_rslora", remote: anyValue},
 		{name: "lora.use_dora", remote: anyValue},

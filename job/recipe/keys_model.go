@@ -27,6 +27,24 @@ func modelKeys() []key {
 			},
 			remote: anyValue,
 		},
+		{
+			name:   "tokens",
+			role:   NamesBase,
+			doc:    "none, or those of `init_from`",
+			derive: func(r *resolver) any { return r.facts.Adapter.Vocabulary.Tokens },
+			check:  func(r *resolver) string { return r.checkVocabulary(len(r.spec.Tokens), r.spec.CheckTokens()) },
+			remote: noValue,
+		},
+		{
+			name:   "special_tokens",
+			role:   NamesBase,
+			doc:    "none, or those of `init_from`",
+			derive: func(r *resolver) any { return r.facts.Adapter.Vocabulary.SpecialTokens },
+			check: func(r *resolver) string {
+				return r.checkVocabulary(len(r.spec.SpecialTokens), r.spec.CheckSpecialTokens())
+			},
+			remote: noValue,
+		},
 		{name: "bf16", role: ShapesModel, doc: "[true where the device supports it](backends.md#on-a-gpu-or-tpu)", remote: anyValue},
 		{
 			name: "flash_attention",
@@ -72,3 +90,13 @@ func modelKeys() []key {
 }
 
 const onlyFrozenWeights = "true with method full; only frozen weights can be quantized: use another method, such as lora"
+
+// checkVocabulary checks a key that adds tokens. count is the number of its entries, and err is what is wrong with them.
+func (r *resolver) checkVocabulary(count int, err error) string {
+	if err != nil {
+		return err.Error()
+	}
+
+	trainsEmbeddings := r.spec.Method == "lora" || !r.isNotFull()
+	return when(count > 0 && !trainsEmbeddings, "method %s cannot train a token's embedding; expected method lora or full", r.spec.Method)
+}

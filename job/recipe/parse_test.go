@@ -86,6 +86,7 @@ func TestParseReadsEveryKey(t *testing.T) {
 	want := job.Spec{
 		Model: job.Model{
 			BaseModel:             "models/gpt2",
+			Vocabulary:            job.Vocabulary{Tokens: []string{"<dose>"}, SpecialTokens: map[string][]string{"eos_token": {"<end>"}}},
 			BF16:                  new(true),
 			FlashAttention:        true,
 			LoadIn4Bit:            true,
@@ -136,7 +137,8 @@ func TestParseReadsEveryKey(t *testing.T) {
 				R: 4, LoraAlpha: 16, LoraDropout: 0.05, TargetModules: []string{"c_attn", "c_proj"},
 				ExcludeModules:    []string{"h.0.mlp.c_proj"},
 				LayersToTransform: []int{0, 1}, RankPattern: map[string]int{"c_proj": 2}, AlphaPattern: map[string]float64{"c_proj": 3.5},
-				ModulesToSave: []string{"lm_head"}, Bias: "lora_only", UseRSLoRA: true, UseDoRA: true, LoraplusLRRatio: 16,
+				TrainableTokenIndices: map[string][]int{"embed_tokens": {7}},
+				ModulesToSave:         []string{"lm_head"}, Bias: "lora_only", UseRSLoRA: true, UseDoRA: true, LoraplusLRRatio: 16,
 				InitLoraWeights: "gaussian",
 			},
 		},
@@ -488,11 +490,11 @@ func TestKeysWithoutEffectGetOneNote(t *testing.T) {
 func TestParseListsEveryForeignKey(t *testing.T) {
 	for text, want := range map[string][]string{
 		"base_model: b\nadapter: qlora\ndatasets:\n- path: x\n  field_instruction: q\noptimizer: paged_adamw_8bit\nwandb_project:\n" +
-			"liger_rope: true\nspecial_tokens: {pad_token: x}\nrl: dpo\nbf16: auto\nfp16: false\nreward_model: false": {
+			"liger_rope: true\nresize_vocab: true\nrl: dpo\nbf16: auto\nfp16: false\nreward_model: false": {
 			"r.yaml:2: adapter: qlora is spelled lora with load_in_4bit: true here",
 			"r.yaml:5: datasets.field_instruction is spelled datasets.input here",
 			"r.yaml:6: optimizer is not a key here: the optimizer is always AdamW",
-			"r.yaml:9: special_tokens is not supported",
+			"r.yaml:9: resize_vocab is not supported",
 			"r.yaml:10: rl is not a key here: write task_type: dpo",
 		},
 		"model_name_or_path: b\nstage: sft\nfinetuning_type: lora\nlora_rank: 8\ndataset: x\nuse_galore: true": {

@@ -13,6 +13,7 @@ import (
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/model"
+	"carillon/model/vocabulary"
 	"carillon/run"
 )
 
@@ -60,6 +61,11 @@ func (x *reproduction) compareBaseAlone(ctx context.Context, spec job.Spec) {
 		return
 	}
 	if _, err := model.KindOf(dir); err != nil {
+		return
+	}
+
+	dir, err := vocabulary.Extend(ctx, dir, spec.Vocabulary)
+	if err != nil {
 		return
 	}
 

@@ -56,6 +56,15 @@ func TestSameBitsThroughDrills_Race(t *testing.T) {
 	}
 }
 
+// The rows of new tokens are trained beside LoRA, on a base model that the submitter has extended.
+func TestSameBitsWithNewTokens(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+
+	set := []string{"tokens=[morning]", "special_tokens={eos_token: <end>}"}
+	newRun(t, spec(t, set...), 3, "kill=n2@4").checkBits(t, undisturbedOutcome(t, spec(t, set...)))
+}
+
 // All nodes are killed in one step. The job resumes from its checkpoint with more nodes.
 func TestSameBitsWhenAllNodesDie(t *testing.T) {
 	testtool.Long(t)

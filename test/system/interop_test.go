@@ -19,7 +19,7 @@ const (
 )
 
 // A model that Carillon trains has the same loss in the Python libraries, and the other way around. The test covers
-// 19 pairs of model and method, and their merged models. With -short, the libraries only load one result of each of six methods.
+// 23 pairs of model and method, and their merged models. With -short, the libraries only load one result of each of six methods.
 func TestCirclesWithPython(t *testing.T) {
 	args := []string{"../../model/testdata"}
 	if testing.Short() {
@@ -133,6 +133,12 @@ func TestAnswersOfLlamaCpp(t *testing.T) {
 			t.Errorf("%q: llama.cpp answers %q, Carillon %q", prompt, got, want)
 		}
 	}
+}
+
+// DistilGPT2 has no chat template, and learns ChatML with two new tokens and the default LoRA. Its answers end, and PEFT,
+// transformers and llama.cpp give the same ones.
+func TestPythonAndLlamaCppAnswerWithNewTokens(t *testing.T) {
+	runPython(t, "chatml.py", program(t, llamaEnv), "../../recipes/data/bell.jsonl", t.TempDir())
 }
 
 // program returns a program that an environment variable names, and skips the test without it.

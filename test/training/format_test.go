@@ -103,7 +103,8 @@ func TestAnUntrainedEndOfTurnIsTrainedOrReplaced(t *testing.T) {
 
 	for _, tt := range []struct{ script, set, end string }{
 		{"<a>b<end>", "method=lora", "<end>"},
-		{"<a>b", "method=lora", "<|endoftext|>"},
+		{"<a>b", "method=lora", "<end>"},
+		{"<a>b", "method=ia3", "<|endoftext|>"},
 		{"<a>b", "method=full", "<end>"},
 		{"<a>b", "lora.modules_to_save=[lm_head]", "<end>"},
 	} {

@@ -209,7 +209,8 @@ func TestAnAddedTokenThatCannotBeLearnedIsRefused(t *testing.T) {
 		script, record, set string
 		isRefused           bool
 	}{
-		{"ab", inAnswer, "method=lora", true},
+		{"ab", inAnswer, "method=lora", false},
+		{"ab", inAnswer, "lora.modules_to_save=[wte]", true},
 		{"ab", inAnswer, "method=prefix", true},
 		{"ab", inAnswer, "lora.modules_to_save=[lm_head]", false},
 		{"ab", inAnswer, "method=full", false},
@@ -219,7 +220,7 @@ func TestAnAddedTokenThatCannotBeLearnedIsRefused(t *testing.T) {
 		r := recipeOfRecord(t, scriptedChatModel(t, tt.script), tt.record, "datasets[0].type=prompt_completion", tt.set)
 		_, err := carillon.NewPlan(t.Context(), env, r)
 
-		namesFix := err != nil && strings.Contains(err.Error(), `"<think>"`) && strings.Contains(err.Error(), "modules_to_save")
+		namesFix := err != nil && strings.Contains(err.Error(), `"<think>"`) && strings.Contains(err.Error(), "lora")
 		if (err != nil) != tt.isRefused || namesFix != tt.isRefused {
 			t.Errorf("%+v: %v", tt, err)
 		}

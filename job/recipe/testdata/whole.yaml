@@ -51,6 +51,7 @@ lora:
   rank_pattern: {c_proj: 2}
   alpha_pattern: {c_proj: 3.5}
   modules_to_save: [lm_head]
+  trainable_token_indices: {embed_tokens: [7]}
   bias: lora_only
   use_rslora: true
   use_dora: true
@@ -108,3 +109,5 @@ max_nodes: 4
 device_kind: A10G
 mixed: true
 cpu_threads: 2
+tokens: [<dose>]
+special_tokens: {eos_token: <end>}
