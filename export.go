@@ -296,7 +296,7 @@ func (x exporter) mergeAdapter(ctx context.Context, adapter string) (export.Scal
 		x.env.Note(note)
 	}
 
-	base, err := x.locateBase(ctx, info.Base, info.Vocabulary)
+	base, err := x.locateBase(ctx, info.Base, info.AddedTokens)
 	if err != nil {
 		return export.Scaled{}, err
 	}
@@ -339,7 +339,7 @@ func (x exporter) scaleModel(ctx context.Context, model string) (export.Scaled, 
 	if err != nil {
 		return export.Scaled{}, err
 	}
-	added, err := export.ReadVocabulary(model)
+	added, err := export.ReadAddedTokens(model)
 	if err != nil {
 		return export.Scaled{}, err
 	}
@@ -353,7 +353,7 @@ func (x exporter) scaleModel(ctx context.Context, model string) (export.Scaled, 
 
 // locateBase returns the directory of the base model, with the added tokens. x.Base takes precedence, then the run's recipe, and
 // then recordedBase, the name that is stored with the trained model.
-func (x exporter) locateBase(ctx context.Context, recordedBase string, added job.Vocabulary) (string, error) {
+func (x exporter) locateBase(ctx context.Context, recordedBase string, added job.AddedTokens) (string, error) {
 	name := recordedBase
 	if x.run != nil {
 		// Prefer the path in the run's recipe, which is still valid after the run and the base model have been moved together.

@@ -60,7 +60,7 @@ func (x *exporter) writeCheckpoint(ctx context.Context) (_ ExportResult, spec jo
 
 	x.Out = cmp.Or(x.Out, filepath.Join(x.dir, run.ExportDir(spec)))
 	if x.Base != "" {
-		if x.Base, err = x.locateBase(ctx, "", spec.Vocabulary); err != nil {
+		if x.Base, err = x.locateBase(ctx, "", spec.AddedTokens); err != nil {
 			return ExportResult{}, spec, err
 		}
 	}
@@ -71,7 +71,7 @@ func (x *exporter) writeCheckpoint(ctx context.Context) (_ ExportResult, spec jo
 	if errors.Is(err, export.ErrBaseMoved) {
 		// The base model's directory in the checkpoint is gone, perhaps with a cleared cache. Find the model again by
 		// its name in the run's recipe, and retry.
-		if base, locateErr := x.locateBase(ctx, "", spec.Vocabulary); locateErr == nil {
+		if base, locateErr := x.locateBase(ctx, "", spec.AddedTokens); locateErr == nil {
 			x.Base = base
 			result, err = export.FromStore(ctx, store, wanted, x.Out, x.Base)
 		}

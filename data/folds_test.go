@@ -166,7 +166,8 @@ func TestRareClassesAreWeightedUnlessTheRecipeDecides(t *testing.T) {
 		examples  int
 		set, want string
 	}{
-		{100, "seed=1", "[0.5555555555555556 5]"}, {90, "seed=1", "[]"}, {100, "balance=none", "[]"}, {100, "balance_by=g", "[]"},
+		{100, "seed=1", "[0.5555555555555556 5]"}, {90, "seed=1", "[0.5847953216374269 4.7368421052631575]"},
+		{30, "seed=1", "[]"}, {100, "balance=none", "[]"}, {100, "balance_by=g", "[]"},
 		{100, "labels=common,rare,absent", "[]"},
 	} {
 		r, _ := recipe.New("b", job.Dataset{Path: "d"}).With("labels=common,rare", tt.set)

@@ -42,5 +42,5 @@ func EndingWarning(ctx context.Context, m *predict.Model, r *Result) (string, er
 	}
 
 	return fmt.Sprintf("the model does not end its answers: it would go on after each reference answer that was tried (%d); "+
-		"train for more steps, start from an instruction-tuned model, or give a new adapter lora.modules_to_save: [lm_head]", read), nil
+		"train for more steps, or start from an instruction-tuned model", read), nil
 }

@@ -75,7 +75,7 @@ func (e Evaluation) Run(ctx context.Context, env run.Env) ([]Report, error) {
 	reports := make([]Report, len(results))
 	for i, r := range results {
 		if e.WithBase && i != baseIndex {
-			if models[i].BaseName == models[0].BaseName {
+			if models[i].HasSameBase(models[0]) {
 				r.Untuned = results[baseIndex]
 			} else {
 				env.Emit(run.Warning{Text: r.Model + " names another base model, so it is not compared with that of " + models[0].Name})

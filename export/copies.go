@@ -8,6 +8,7 @@ import (
 
 	"carillon/internal/safetensors"
 	"carillon/model"
+	"carillon/nn"
 )
 
 // takeCopies stores the copies of frozen base weights in a.copies, and returns the remaining tensors. PEFT saves such
@@ -32,7 +33,7 @@ func (a AdapterInfo) copiedModule(tensor string) (path string, isCopy bool) {
 	}
 
 	path, isWeight := strings.CutSuffix(key, ".weight")
-	module := path[strings.LastIndex(path, ".")+1:]
+	module := nn.LastModule(path)
 	isEmbedding := isWeight && slices.Contains(embeddingLayers, module)
 	return path, isEmbedding && !slices.Contains(a.LoRA.ModulesToSave, module)
 }

@@ -16,6 +16,7 @@ import (
 	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model"
+	"carillon/nn"
 )
 
 // InitWeights are the initial weights of a job with init_from: an adapter's trainable parameters in one file, which is
@@ -221,7 +222,7 @@ func checkSameSection(ours, theirs job.Tuning, tensors []safetensors.Tensor) err
 }
 
 func checkSameTokens(ours, theirs job.LoRA) error {
-	if maps.EqualFunc(ours.TrainableTokenIndices, theirs.TrainableTokenIndices, slices.Equal) {
+	if maps.EqualFunc(withKeys(ours.TrainableTokenIndices, nn.LastModule), theirs.TrainableTokenIndices, slices.Equal) {
 		return nil
 	}
 	return fmt.Errorf("its trainable_token_indices are %v, and the recipe's are %v; remove the key",

@@ -243,7 +243,7 @@ func (a AdapterInfo) loraTensors(tensors []safetensors.Tensor) (map[string]map[s
 				byModule[path] = map[string]safetensors.Tensor{}
 			}
 			byModule[path][suffix] = t
-		case strings.HasSuffix(t.Name, methods.TokenRowsSuffix) && l.TrainableTokenIndices != nil:
+		case strings.HasSuffix(t.Name, methods.TrainableTokensSuffix) && l.TrainableTokenIndices != nil:
 			// Its shape is checked against the base model.
 		case !isTrained(l, t.Name):
 			return nil, fmt.Errorf("tensor %q does not belong to a LoRA adapter with bias %q and modules_to_save %q",

@@ -293,7 +293,7 @@ func (m *merger) inOldHead(name string, shape []int) bool {
 func (m *merger) changes(modules ...string) bool {
 	for key := range m.trained {
 		for _, path := range modules {
-			if strings.HasPrefix(key, peftPrefix+path+".") && !strings.HasSuffix(key, methods.TokenRowsSuffix) {
+			if strings.HasPrefix(key, peftPrefix+path+".") && !strings.HasSuffix(key, methods.TrainableTokensSuffix) {
 				return true
 			}
 		}

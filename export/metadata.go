@@ -36,8 +36,8 @@ type metadata struct {
 	// Task is set only if the head does not imply the task. For example, a reranker's head looks like a regression's.
 	Task tasks.Task `json:"task_type,omitempty"`
 	job.InputFormat
-	job.Vocabulary      // the tokens that were added to the base model
-	Mixed          bool `json:"not_reproducible,omitempty"` // whether the job was trained on mixed hardware
+	job.AddedTokens      // the tokens that were added to the base model
+	Mixed           bool `json:"not_reproducible,omitempty"` // whether the job was trained on mixed hardware
 }
 
 // writeModelMetadata writes the metadata of a full model, unless all settings have their defaults.
@@ -48,11 +48,11 @@ func writeModelMetadata(dir, baseDir string, settings Settings) error {
 		Task:        taskToRecord(settings),
 		Threshold:   settings.Threshold,
 		InputFormat: withoutChatTemplate(settings.Input),
-		Vocabulary:  settings.Vocabulary,
+		AddedTokens: settings.AddedTokens,
 		Mixed:       settings.Mixed,
 	}
 	allDefaults := m.InputFormat == (job.InputFormat{}) && !m.Mixed && m.BaseBits == 0 && m.Task == "" && m.Threshold == 0
-	if allDefaults && m.Vocabulary.IsEmpty() {
+	if allDefaults && m.AddedTokens.IsEmpty() {
 		return nil
 	}
 
@@ -123,10 +123,10 @@ func ReadBase(dir string) (name string, bits int, err error) {
 	return m.BaseName, m.BaseBits, err
 }
 
-// ReadVocabulary returns the tokens that were added to the base model of the adapter or full model in dir.
-func ReadVocabulary(dir string) (job.Vocabulary, error) {
+// ReadAddedTokens returns the tokens that were added to the base model of the adapter or full model in dir.
+func ReadAddedTokens(dir string) (job.AddedTokens, error) {
 	m, err := metadataIn(dir)
-	return m.Vocabulary, err
+	return m.AddedTokens, err
 }
 
 // ReadThreshold returns the decision threshold of the classifier in dir, or 0 if it stores none.
@@ -187,7 +187,7 @@ func (a AdapterInfo) writeMetadata(dir string) error {
 		Task:        taskToRecord(a.Settings),
 		Threshold:   a.Threshold,
 		InputFormat: withoutChatTemplate(a.Input),
-		Vocabulary:  a.Vocabulary,
+		AddedTokens: a.AddedTokens,
 		Mixed:       a.Mixed,
 	})
 }
@@ -220,7 +220,7 @@ func (a *AdapterInfo) readMetadata(dir string) error {
 	a.Threshold = m.Threshold
 	a.BaseSHA256 = m.Base
 	a.Mixed = m.Mixed
-	a.Vocabulary = m.Vocabulary
+	a.AddedTokens = m.AddedTokens
 	a.Input = m.InputFormat
 	a.Input.ChatTemplate = template // The metadata's input format never has a template.
 

@@ -77,7 +77,7 @@ func writeEmbeddingModules(dir, srcDir string, settings Settings) error {
 // writeTokenizer adds the tokenizer to an adapter with new tokens, and to an embedding or reranker adapter. For the latter, it also adds
 // the modules that sentence-transformers needs.
 func (a AdapterInfo) writeTokenizer(dir string) error {
-	if writerFor(a.TaskType).modules == nil && a.Vocabulary.IsEmpty() {
+	if writerFor(a.TaskType).modules == nil && a.AddedTokens.IsEmpty() {
 		return nil
 	}
 

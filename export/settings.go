@@ -16,8 +16,8 @@ type Settings struct {
 	Threshold float64    // a classifier's decision threshold, or 0 for the default
 	Pooling   string     // an embedding model's pooling, or "" for the base model's
 
-	Input      job.InputFormat
-	Vocabulary job.Vocabulary // the tokens that were added to the base model
+	Input       job.InputFormat
+	AddedTokens job.AddedTokens // the tokens that were added to the base model
 
 	BaseBits      int    // the bits to which the base model was quantized in training, or 0
 	ReinitWeights bool   // the training started from random weights
@@ -36,7 +36,7 @@ func SettingsOf(spec job.Spec) Settings {
 		Threshold:     spec.Threshold,
 		Pooling:       spec.Pooling,
 		Input:         spec.Input,
-		Vocabulary:    spec.Vocabulary,
+		AddedTokens:   spec.AddedTokens,
 		BaseBits:      spec.BaseBits(),
 		ReinitWeights: spec.ReinitWeights,
 		SaveDtype:     spec.SaveDtype,

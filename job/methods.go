@@ -96,13 +96,16 @@ var Methods = []Method{
 		Section: "bottleneck",
 	},
 	{
-		Name:          "prompt",
-		Summary:       "virtual tokens before the text",
-		Use:           "large models, quick trials",
-		Aliases:       []string{"PROMPT_TUNING", "prompt_tuning"},
-		Examples:      200,
-		LearningRate:  1e-2,
-		RateByOutput:  map[tasks.Output]float64{tasks.TargetTokens: 1}, // T5's embeddings have a standard deviation above 10
+		Name:         "prompt",
+		Summary:      "virtual tokens before the text",
+		Use:          "large models, quick trials",
+		Aliases:      []string{"PROMPT_TUNING", "prompt_tuning"},
+		Examples:     200,
+		LearningRate: 1e-2,
+		RateByOutput: map[tasks.Output]float64{
+			tasks.NextTokens:   3e-2, // as in PEFT's guide
+			tasks.TargetTokens: 1,    // T5's embeddings have a standard deviation above 10
+		},
 		InitFrom:      true,
 		ChangesOutput: true,
 		Section:       "prompt",

@@ -32,7 +32,7 @@ type Model struct {
 	// ReinitWeights trains from random weights. Only the configuration and the tokenizer of BaseModel are used. Requires
 	// method full.
 	ReinitWeights bool `json:"reinit_weights"`
-	Vocabulary
+	AddedTokens
 
 	// BF16 multiplies matrices in bfloat16. Sums, norms, softmax and the trained parameters stay in float32. Only for GPUs
 	// and TPUs.

@@ -34,7 +34,7 @@ func (l LoRA) Merge(w Tensor, inOut bool, trained map[string]Tensor) (used []str
 		return nil, nil
 	}
 
-	if rows := trained[peftPrefix+path+TokenRowsSuffix]; rows.Name != "" {
+	if rows := trained[peftPrefix+path+TrainableTokensSuffix]; rows.Name != "" {
 		return []string{rows.Name}, mergeTokens(w, rows, l.tokensOf(path))
 	}
 

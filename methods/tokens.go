@@ -16,8 +16,8 @@ import (
 // This file trains the rows of single tokens beside LoRA, as PEFT's trainable_token_indices does. A tensor [n, d] replaces n rows of
 // the token embeddings [V, d] or of the language model's head, and starts as a copy of them.
 
-// TokenRowsSuffix follows the module's path in the name of that tensor. Despite PEFT's name, it has rows, and not differences.
-const TokenRowsSuffix = ".token_adapter.trainable_tokens_delta"
+// TrainableTokensSuffix follows the module's path in the name of that tensor. Despite PEFT's name, it has rows, and not differences.
+const TrainableTokensSuffix = ".token_adapter.trainable_tokens_delta"
 
 const tokensKey = "lora.trainable_token_indices"
 
@@ -29,6 +29,11 @@ func (l LoRA) tokensOf(path string) []int {
 		}
 	}
 	return nil
+}
+
+// HasTrainableToken reports whether trainable_token_indices has a token for the module at path.
+func (l LoRA) HasTrainableToken(path string, token int32) bool {
+	return slices.Contains(l.tokensOf(path), int(token))
 }
 
 // ChangesModule reports whether LoRA targets the module at path, or trains all of it. Single rows cannot be trained beside that.
@@ -73,7 +78,7 @@ func (l LoRA) tokenRows(p nn.Params, owner string, vocab, width int) ([]int, *No
 		}
 		return nil
 	}
-	return ids, p.TrainableFrom(peftPrefix+owner+TokenRowsSuffix, copyRows, len(ids), width)
+	return ids, p.TrainableFrom(peftPrefix+owner+TrainableTokensSuffix, copyRows, len(ids), width)
 }
 
 // embeddingWithTokens returns the embeddings [B, T, d], with the trained rows for their tokens.

@@ -1,12 +1,9 @@
 package model
 
 import (
-	"regexp"
 	"slices"
 
 	"carillon/internal/safetensors"
-	"carillon/methods"
-	"carillon/nn"
 )
 
 const (
@@ -37,14 +34,7 @@ const (
 // is a *safetensors.MissingError that names the rows to fetch.
 func CannotLearnToken(settings Settings, token int32) (bool, error) {
 	traits := Traits(settings.BaseModel)
-	head := traits.LMHead
-	if traits.Tied {
-		head = traits.Table
-	}
-
-	// LoRA unties a module that it changes as a whole, whereas single rows and all weights stay shared.
-	trainsShared := settings.TrainsToken(head, token) && (settings.LoRA == nil || !settings.ChangesModule(head))
-	if settings.ReinitWeights || settings.TrainsToken(traits.LMHead, token) || trainsShared {
+	if settings.ReinitWeights || settings.trainsLogit(traits, token) {
 		return false, nil
 	}
 
@@ -54,6 +44,11 @@ func CannotLearnToken(settings Settings, token int32) (bool, error) {
 	}
 	defer files.Close()
 
+	head := traits.LMHead
+	if traits.Tied {
+		head = traits.Table
+	}
+
 	for _, tensor := range files.Tensors() {
 		isHead := traits.ParamName(tensor.Name) == head+".weight" && len(tensor.Shape) == 2 && tensor.DType.Float()
 		if isHead && int(token) < tensor.Shape[0] {
@@ -61,31 +56,6 @@ func CannotLearnToken(settings Settings, token int32) (bool, error) {
 		}
 	}
 	return false, nil
-}
-
-// TrainsToken reports whether the method changes a token's row in a module, which is the token embeddings or the head.
-func (s Settings) TrainsToken(module string, token int32) bool {
-	if s.LoRA != nil && slices.Contains(s.LoRA.TrainableTokenIndices[nn.LastModule(module)], int(token)) {
-		return true
-	}
-	return s.ChangesModule(module)
-}
-
-// ChangesModule reports whether the method is certain to change all rows of the token embeddings or the head, given by its path.
-func (s Settings) ChangesModule(name string) bool {
-	if s.LoRA != nil {
-		method, _ := methods.New(s.ForMethod()) // Inspect reports invalid settings.
-		lora, ok := method.(methods.LoRA)
-		return ok && lora.ChangesModule(name)
-	}
-	if s.Method != "full" {
-		return s.Method == "feature" && name == Traits(s.BaseModel).LMHead
-	}
-
-	return len(s.UnfrozenParameters) == 0 || slices.ContainsFunc(s.UnfrozenParameters, func(pattern string) bool {
-		matches, _ := regexp.MatchString(pattern, name+".weight") // An invalid pattern was rejected when the recipe was read.
-		return matches
-	})
 }
 
 // isUntrainedRow reports whether a row of a matrix [vocabulary, width] is nearly equal to another one, or to the mean of all.

@@ -6,7 +6,10 @@ import (
 	"maps"
 	"slices"
 
+	"carillon/internal/hub"
+	"carillon/internal/safetensors"
 	"carillon/internal/tokenizer"
+	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/model"
@@ -15,39 +18,116 @@ import (
 	"carillon/run"
 )
 
-// planTokens sees to it that the job can learn the tokens that its base model does not know: the new ones, and the untrained ones
-// that have a loss. LoRA gets trainable rows for them. Any other job that leaves their embeddings frozen is refused.
+// extendBase replaces the base model by one with the recipe's tokens.
+func (p *Plan) extendBase(ctx context.Context, env run.Env) error {
+	dir := p.facts.Base.Dir
+	extended, err := vocabulary.Extend(ctx, dir, p.Spec.AddedTokens)
+	if err != nil || extended == dir {
+		return err
+	}
+
+	// The embeddings can only be resized where the weights are. A preview does without them.
+	if safetensors.MissingBytes(dir) > 0 && !p.weightsOptional {
+		env.Note("the recipe changes the tokenizer, so this machine needs the base model's weights")
+		if err := env.Locate(ctx, &dir); err != nil {
+			return err
+		}
+		if extended, err = vocabulary.Extend(ctx, dir, p.Spec.AddedTokens); err != nil {
+			return err
+		}
+	}
+
+	p.facts.Base.Dir = extended
+	return nil
+}
+
+// checkTokensOfAdapter returns an error if the recipe adds other tokens than those that the init_from adapter was trained with.
+func (p *Plan) checkTokensOfAdapter(ctx context.Context, theirs job.AddedTokens) error {
+	ours := p.Spec.AddedTokens
+	if ours.Equal(theirs) {
+		return nil
+	}
+
+	// The lists may differ only in tokens that the base model has anyway.
+	if dir, err := vocabulary.Extend(ctx, hub.Unextended(p.Spec.BaseModel), theirs); err != nil || dir == p.Spec.BaseModel {
+		return err
+	}
+	return fmt.Errorf("init_from: the adapter was trained with the tokens %s, and the recipe has %s; remove tokens and special_tokens, "+
+		"or merge the adapter and use the result as base_model", job.Canonical(theirs), job.Canonical(ours))
+}
+
+// planTokens makes sure that the job can learn the tokens that its base model does not know: the new ones, and the untrained ones
+// that have a loss. LoRA gets them as trainable tokens. A job that leaves their embeddings frozen is refused.
 func (p *Plan) planTokens(ctx context.Context, env run.Env, tok *tokenizer.Tokenizer) error {
 	newTokens, err := vocabulary.NewTokens(p.Spec.BaseModel)
 	if err != nil {
 		return err
 	}
 
-	targets := p.addedTargets(tok)
-	var untrained []int32
-	for _, id := range slices.Sorted(maps.Keys(targets)) {
-		cannot, err := p.cannotLearnToken(ctx, env, id)
-		if err != nil {
-			return err
-		}
-		if cannot {
-			untrained = append(untrained, id)
-		}
+	// The model never reads or writes a token that is only for padding.
+	pad, hasPad := tok.PAD()
+	newTokens = slices.DeleteFunc(newTokens, func(id int32) bool { return hasPad && id == pad && !slices.Contains(tok.StopTokens(), id) })
+
+	if len(newTokens) > 0 && p.Spec.TaskType == tasks.GRPO && p.Spec.InitFrom == "" {
+		return fmt.Errorf("GRPO cannot reward the new tokens %s, because the model never samples them; "+
+			"first teach them with a supervised job, and start from its result", quoteTokens(tok, newTokens))
 	}
 
-	if p.choosesTokenRows() {
-		err = p.trainTokenRows(ctx, tok, slices.Concat(untrained, newTokens))
-	} else {
-		err = p.checkTokensLearnable(tok, newTokens, untrained, targets)
-	}
+	targets := p.addedTargets(tok)
+	ids := slices.Sorted(maps.Keys(targets))
+	untrained, err := p.unlearnable(ctx, env, ids)
 	if err != nil {
 		return err
 	}
-	return p.noteSpecialTargets(ctx, tok, slices.Sorted(maps.Keys(targets)))
+
+	if p.choosesTrainableTokens() {
+		// The recipe may list a token that the base model has only reserved.
+		reserved, err := p.unlearnable(ctx, env, p.listedTokens(tok))
+		if err != nil {
+			return err
+		}
+		if err := p.addTrainableTokens(ctx, tok, slices.Concat(untrained, reserved, newTokens)); err != nil {
+			return err
+		}
+
+		// A fork keeps its parent's trainable tokens, so some may still be frozen.
+		if untrained, err = p.unlearnable(ctx, env, untrained); err != nil {
+			return err
+		}
+	}
+
+	if err := p.checkTokensLearnable(tok, newTokens, untrained, targets); err != nil {
+		return err
+	}
+	return p.noteSpecialTargets(ctx, tok, ids)
 }
 
-// choosesTokenRows reports whether the plan may add rows to lora.trainable_token_indices.
-func (p *Plan) choosesTokenRows() bool {
+// listedTokens returns the ids of the recipe's tokens and additional special tokens.
+func (p *Plan) listedTokens(tok *tokenizer.Tokenizer) (ids []int32) {
+	for _, text := range slices.Concat(p.Spec.Tokens, p.Spec.SpecialTokens[job.AdditionalSpecialTokens]) {
+		if id, ok := tok.ID(text); ok {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// unlearnable returns those of some tokens that the job's model could never generate.
+func (p *Plan) unlearnable(ctx context.Context, env run.Env, tokens []int32) (found []int32, _ error) {
+	for _, id := range tokens {
+		cannot, err := p.cannotLearnToken(ctx, env, id)
+		if err != nil {
+			return nil, err
+		}
+		if cannot {
+			found = append(found, id)
+		}
+	}
+	return found, nil
+}
+
+// choosesTrainableTokens reports whether the plan may add rows to lora.trainable_token_indices.
+func (p *Plan) choosesTrainableTokens() bool {
 	if p.Spec.LoRA == nil || p.Spec.InitFrom != "" || p.Recipe.Has("lora.trainable_token_indices") {
 		return false
 	}
@@ -57,8 +137,8 @@ func (p *Plan) choosesTokenRows() bool {
 	return !settings.ChangesModule(traits.Table) && !settings.ChangesModule(traits.LMHead)
 }
 
-// trainTokenRows makes the rows of some tokens trainable: in the embeddings, and in a head that has its own weight.
-func (p *Plan) trainTokenRows(ctx context.Context, tok *tokenizer.Tokenizer, tokens []int32) error {
+// addTrainableTokens makes the rows of some tokens trainable: in the embeddings, and in a head that has its own weight.
+func (p *Plan) addTrainableTokens(ctx context.Context, tok *tokenizer.Tokenizer, tokens []int32) error {
 	if len(tokens) == 0 {
 		return nil
 	}
@@ -72,9 +152,13 @@ func (p *Plan) trainTokenRows(ctx context.Context, tok *tokenizer.Tokenizer, tok
 	}
 
 	traits := model.Traits(p.Spec.BaseModel)
-	p.facts.Base.TokenRows = map[string][]int{nn.LastModule(traits.Table): ids}
+	p.facts.Base.TrainableTokens = map[string][]int{nn.LastModule(traits.Table): ids}
 	if !traits.Tied && p.Spec.TaskType.PredictsTokens() {
-		p.facts.Base.TokenRows[nn.LastModule(traits.LMHead)] = ids
+		p.facts.Base.TrainableTokens[nn.LastModule(traits.LMHead)] = ids
+	}
+
+	if !traits.Tied && traits.EncoderDepth > 0 {
+		p.warn("PEFT ignores the trainable tokens of an encoder-decoder model with an untied head: export a merged model for it")
 	}
 
 	p.notes = append(p.notes, "the base model has not learned "+quoteTokens(tok, tokens)+", so the adapter trains their embeddings too")
@@ -94,8 +178,10 @@ func (p *Plan) checkTokensLearnable(tok *tokenizer.Tokenizer, newTokens, untrain
 	switch {
 	case p.Spec.InitFrom != "":
 		fix = "merge the init_from adapter, and start from the merged model"
+	case p.Spec.ForkFrom != "":
+		fix = "start a new job instead of a fork"
 	case p.Spec.LoRA != nil:
-		fix = fmt.Sprintf("set lora.modules_to_save: [%s, %s], or name these modules in no key of lora, to train only those rows",
+		fix = fmt.Sprintf("set lora.modules_to_save: [%s, %s], or remove both modules from all lora keys to train only these tokens",
 			nn.LastModule(traits.Table), nn.LastModule(traits.LMHead))
 	case p.Spec.UnfrozenParameters != nil:
 		fix = fmt.Sprintf("add %s and %s to unfrozen_parameters", nn.LastModule(traits.Table), nn.LastModule(traits.LMHead))
@@ -106,10 +192,7 @@ func (p *Plan) checkTokensLearnable(tok *tokenizer.Tokenizer, newTokens, untrain
 			targets[untrained[0]], quoteTokens(tok, untrained), fix)
 	}
 
-	frozen := slices.DeleteFunc(newTokens, func(id int32) bool {
-		pad, hasPad := tok.PAD()
-		return settings.TrainsToken(traits.Table, id) || (hasPad && id == pad)
-	})
+	frozen := slices.DeleteFunc(newTokens, func(id int32) bool { return settings.TrainsToken(traits.Table, id) })
 	if len(frozen) > 0 {
 		return fmt.Errorf("this job leaves the embeddings of the new tokens %s frozen: %s", quoteTokens(tok, frozen), fix)
 	}
@@ -136,7 +219,7 @@ func (p *Plan) noteSpecialTargets(ctx context.Context, tok *tokenizer.Tokenizer,
 	names, err := p.corpus.InAnswers(ctx, special)
 	if len(names) > 0 {
 		p.warn(fmt.Sprintf("the answers have the special tokens %s, which predict, eval and serve omit, as vLLM and llama.cpp do: "+
-			"to see and to score them, use ordinary tokens, which the key tokens adds", metrics.QuoteSome(names)))
+			"to see and to score them, use ordinary tokens instead (the recipe key tokens)", metrics.QuoteSome(names)))
 	}
 	return err
 }

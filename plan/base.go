@@ -135,7 +135,7 @@ func (p *Plan) noteBase() {
 	unextended := hub.Unextended(p.Spec.BaseModel)
 	if isConverted := hub.SourceOf(unextended) != unextended; isConverted && !p.Spec.ExportsFullModel() {
 		p.notes = append(p.notes, "transformers cannot open some old pytorch_model.bin files and their config.json; "+
-			"if so, export a merged model, or load the adapter onto the converted copy in "+p.Spec.BaseModel)
+			"if so, export a merged model, or load the adapter onto the converted copy in "+unextended)
 	}
 	if note := export.DecodingNote(p.Spec.BaseModel); note != "" && p.Spec.ExportsFullModel() && p.Spec.TaskType.Generates() {
 		p.notes = append(p.notes, note)

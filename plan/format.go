@@ -111,11 +111,11 @@ func (p *Plan) checkNotRendered(ctx context.Context, tok *tokenizer.Tokenizer) e
 // hasUntrainedEnd reports whether the chat template ends a turn with a token, such as <|im_end|>, that the base model
 // never learned and that the job's method cannot train. The fine-tuned model would then be unable to end its answers.
 //
-// The EOS token would take its place, so that token is left to planTokens. Any other token is checked, even if the model lists it as
+// Such a token is replaced by the EOS token, which planTokens checks. Any other token is checked here, even if the model lists it as
 // a stop token, because an exported model always lists its end-of-turn token there, whether or not it has learned that token.
 func (p *Plan) hasUntrainedEnd(ctx context.Context, env run.Env, tok *tokenizer.Tokenizer) (bool, error) {
 	// GRPO cannot reward a token that is never sampled.
-	learnsEnd := p.choosesTokenRows() && p.Spec.TaskType != tasks.GRPO
+	learnsEnd := p.choosesTrainableTokens() && p.Spec.TaskType != tasks.GRPO
 	if p.Spec.TaskType.Output() != tasks.NextTokens || learnsEnd {
 		return false, nil
 	}

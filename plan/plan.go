@@ -24,10 +24,10 @@ import (
 	"carillon/export"
 	"carillon/internal/hostmemory"
 	"carillon/internal/hub"
+	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/model"
-	"carillon/model/vocabulary"
 	"carillon/objectives/grader"
 	"carillon/run"
 	"carillon/run/lineage"
@@ -127,7 +127,7 @@ func Continue(ctx context.Context, env run.Env, r recipe.Recipe, saved job.Spec)
 func (p *Plan) continueFrom(ctx context.Context, env run.Env, saved job.Spec) (*Plan, error) {
 	p.Resume = true
 	if saved.InitFrom != "" {
-		p.facts.Adapter.Vocabulary = saved.Vocabulary
+		p.facts.Adapter.AddedTokens = saved.AddedTokens
 	}
 
 	_ = p.inheritSplit(ctx, env) // A resumed job no longer needs the earlier run's result, and its keys are compared with saved.
@@ -258,35 +258,25 @@ func (p *Plan) locate(ctx context.Context, env run.Env) (err error) {
 
 	if p.Spec.InitFrom != "" && !p.Resume {
 		// Reading the adapter reports invalid metadata.
-		p.facts.Adapter.Vocabulary, _ = export.ReadVocabulary(cmp.Or(p.facts.Adapter.Dir, p.Spec.InitFrom))
+		p.facts.Adapter.AddedTokens, _ = export.ReadAddedTokens(cmp.Or(p.facts.Adapter.Dir, p.Spec.InitFrom))
+	}
+
+	client := env.Hub()
+	client.DeferWeights = env.DeferWeights
+	if p.facts.Base.Dir, err = client.Locate(ctx, p.Spec.BaseModel); err != nil {
+		return err
 	}
 	if err := p.resolve(); err != nil {
 		return err
 	}
-	return p.locateBase(ctx, env)
-}
-
-// locateBase fetches the base model, and adds the recipe's tokens to it.
-func (p *Plan) locateBase(ctx context.Context, env run.Env) error {
-	// The embeddings can only be resized where the weights are.
-	needsWeights := !p.Spec.Vocabulary.IsEmpty() && !p.weightsOptional
-
-	client := env.Hub()
-	client.DeferWeights = env.DeferWeights && !needsWeights
-	dir, err := client.Locate(ctx, p.Spec.BaseModel)
-	if err != nil {
+	if err := checkIsModel(p.facts.Base.Dir); err != nil {
 		return err
 	}
-	if err := checkIsModel(dir); err != nil {
-		return err
-	}
-
-	p.facts.Base.Dir, err = vocabulary.Extend(ctx, dir, p.Spec.Vocabulary)
-	return errors.Join(err, p.resolve())
+	return p.extendBase(ctx, env)
 }
 
 // readAdapter reads the configuration of the adapter that init_from names, if any.
-func (p *Plan) readAdapter(_ context.Context, env run.Env) error {
+func (p *Plan) readAdapter(ctx context.Context, env run.Env) error {
 	if p.Spec.InitFrom == "" {
 		return nil
 	}
@@ -298,6 +288,10 @@ func (p *Plan) readAdapter(_ context.Context, env run.Env) error {
 	info, _, err := export.OpenInitFrom(p.Spec.Tuning, p.Spec.BaseModel)
 	if warning := info.OtherBaseWarning(p.Spec.BaseModel); warning != "" && err == nil {
 		env.Emit(run.Warning{Text: "init_from: " + warning})
+	}
+
+	if err == nil && info.BaseSHA256 != "" {
+		err = p.checkTokensOfAdapter(ctx, info.AddedTokens)
 	}
 
 	p.facts.Adapter.Tuning = &info.Tuning
@@ -314,7 +308,11 @@ func (p *Plan) inspectNew(ctx context.Context, env run.Env) error {
 	}
 
 	p.noWeights = err
-	env.Emit(run.Warning{Text: err.Error() + "; training needs them"})
+	text := err.Error() + "; training needs them"
+	if safetensors.MissingBytes(hub.Unextended(p.Spec.BaseModel)) > 0 {
+		text = "the base model's weights are not downloaded, so only the new tokens count as untrained; training may find others"
+	}
+	env.Emit(run.Warning{Text: text})
 	return p.inspect(ctx)
 }
 

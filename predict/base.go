@@ -28,7 +28,7 @@ func (m *Model) Base(ctx context.Context) (*Model, error) {
 		return m.fineTunedBase(ctx)
 	}
 
-	b, err := m.loader.openBase(ctx, m.BaseName, m.BaseBits, m.vocabulary)
+	b, err := m.loader.openBase(ctx, m.BaseName, m.BaseBits, m.addedTokens)
 	if err != nil {
 		return nil, err
 	}
@@ -158,7 +158,7 @@ func NetworkAtStart(ctx context.Context, m *Model, base *infer.Base, s model.Set
 			bits = s.BaseBits()
 		}
 
-		if base, err = m.loader.openBase(ctx, name, bits, m.vocabulary); err != nil {
+		if base, err = m.loader.openBase(ctx, name, bits, m.addedTokens); err != nil {
 			return nil, err
 		}
 	}
@@ -181,4 +181,9 @@ func ForTask(m *Model, task tasks.Task, labels []string) (*Model, error) {
 	other := *m
 	other.use(network)
 	return &other, nil
+}
+
+// HasSameBase reports whether two models name the same base model, and have added the same tokens to it.
+func (m *Model) HasSameBase(other *Model) bool {
+	return m.BaseName == other.BaseName && m.addedTokens.Equal(other.addedTokens)
 }

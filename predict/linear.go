@@ -52,7 +52,7 @@ func (h linearHead) outputs(_ context.Context, _ run.Env, inputs []schema.Input,
 // OpenFrozen opens settings.BaseModel as a frozen encoder, and returns a function that computes its embeddings as
 // features for m's task. The function works until ctx ends or the caller closes the returned io.Closer.
 func OpenFrozen(ctx context.Context, m *Model, settings model.Settings, format job.InputFormat) (FeatureFunc, io.Closer, error) {
-	base, err := m.loader.openBase(ctx, settings.BaseModel, m.BaseBits, m.vocabulary)
+	base, err := m.loader.openBase(ctx, settings.BaseModel, m.BaseBits, m.addedTokens)
 	if err != nil {
 		return nil, nil, err
 	}

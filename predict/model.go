@@ -37,7 +37,7 @@ type Model struct {
 	// reference model, so an evaluation of this model needs no separate pass for the reference.
 	AtStepZero bool
 
-	vocabulary job.Vocabulary // the tokens that its training has added to the base model
+	addedTokens job.AddedTokens // the tokens that its training has added to the base model
 
 	// Network is the neural network. It is nil for a linear classifier.
 	Network *infer.Model

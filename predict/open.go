@@ -151,7 +151,7 @@ func (l *loader) open(ctx context.Context, a NamedModel, baseOverride string) (m
 		attachRun(m, r)
 	}
 
-	m.vocabulary, _ = export.ReadVocabulary(m.Dir) // Opening the model reports invalid metadata.
+	m.addedTokens, _ = export.ReadAddedTokens(m.Dir) // Opening the model reports invalid metadata.
 
 	switch inspect.KindOf(m.Dir) {
 	case inspect.Words:
@@ -209,7 +209,7 @@ func (l *loader) locate(ctx context.Context, name string) (string, error) {
 }
 
 // openBase loads a full model with added tokens, unless it is already loaded with the same tokens and quantization.
-func (l *loader) openBase(ctx context.Context, name string, bits int, added job.Vocabulary) (*infer.Base, error) {
+func (l *loader) openBase(ctx context.Context, name string, bits int, added job.AddedTokens) (*infer.Base, error) {
 	dir, err := l.locate(ctx, name)
 	if err != nil {
 		return nil, err
@@ -279,7 +279,7 @@ func (l *loader) close() (err error) {
 // openFull loads the full model in m.Dir into m.
 func (l *loader) openFull(ctx context.Context, m *Model) error {
 	bits := l.chooseBits(m, l.options.BaseBits)
-	b, err := l.openBase(ctx, m.Dir, bits, job.Vocabulary{})
+	b, err := l.openBase(ctx, m.Dir, bits, job.AddedTokens{})
 	if err != nil {
 		return err
 	}
@@ -389,7 +389,7 @@ func (l *loader) attachBase(ctx context.Context, m *Model, override, storedName 
 	m.BaseBits = l.chooseBits(m, storedBits)
 	m.BaseName = cmp.Or(override, m.BaseName, storedName)
 
-	b, err := l.openBase(ctx, m.BaseName, m.BaseBits, m.vocabulary)
+	b, err := l.openBase(ctx, m.BaseName, m.BaseBits, m.addedTokens)
 	if _, isInput := errors.AsType[*job.InputError](err); isInput && override == "" {
 		return nil, fmt.Errorf("%s: %w: %w", m.Name, ErrNoBase, err)
 	}

@@ -47,7 +47,8 @@ func (c *Template) WithEnd() (text, warning string) {
 			"chat template %s ends an answer with no special token, and the base model has no eos_token: its answers will not end", c.name)
 	case isUnknownTag && strings.Contains(c.text, endTag):
 		warning = fmt.Sprintf("chat template %s ends a turn with %s, which is not a special token of the base model: "+
-			"its EOS token, %s, is used instead, also in the saved template", c.name, endTag, eos)
+			"its EOS token, %s, is used instead, also in the saved template; to keep it, list it under special_tokens",
+			c.name, endTag, eos)
 		return strings.ReplaceAll(c.text, endTag, eos), warning
 	}
 

@@ -2,10 +2,13 @@ package tokenizer
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
+	"unicode/utf8"
 )
 
 // NewToken is a token to add to a tokenizer.
@@ -57,6 +60,10 @@ func (t *Tokenizer) FilesWith(tokens []NewToken) (files map[string][]byte, ids m
 	next := t.VocabSize()
 
 	for _, token := range tokens {
+		if err := t.checkNewToken(token.Text); err != nil {
+			return nil, nil, err
+		}
+
 		id, isListed := ids[token.Text]
 		known, isKnown := t.idByName(token.Text)
 		if isKnown {
@@ -97,6 +104,22 @@ func (t *Tokenizer) FilesWith(tokens []NewToken) (files map[string][]byte, ids m
 	return files, ids, nil
 }
 
+// checkNewToken returns an error if a byte-level tokenizer would take a text for bytes in GPT-2's alphabet. In the tokenizers library,
+// "é" would get the id of the byte 0xE9, and "Größe" would be decoded as invalid UTF-8.
+func (t *Tokenizer) checkNewToken(text string) error {
+	isOutsideAlphabet := func(r rune) bool {
+		_, ok := byteOfRune[r]
+		return !ok
+	}
+
+	isASCII := len(text) == utf8.RuneCountInString(text)
+	if !t.keepInvalidUTF8 || isASCII || strings.ContainsFunc(text, isOutsideAlphabet) {
+		return nil
+	}
+	return fmt.Errorf("the token %q has accented letters that this byte-level tokenizer uses for bytes, "+
+		"so that transformers would garble it; leave it out, or write it in ASCII", text)
+}
+
 // addedTokens returns the added tokens of all of the tokenizer's files, by id.
 func (t *Tokenizer) addedTokens() (map[int]fileAdded, error) {
 	f, err := parseFile(t.source)
@@ -117,7 +140,7 @@ func (t *Tokenizer) addedTokens() (map[int]fileAdded, error) {
 // keepDefaults adds to the fields of a tokenizer_config.json what the tokenizer has so far taken from elsewhere.
 func (c *config) keepDefaults(fields map[string]json.RawMessage) {
 	for role, text := range c.model {
-		if fields[role] == nil && c.named[1].roles[role] == nil {
+		if !slices.ContainsFunc(c.named, func(n specialTokensFile) bool { return n.roles[role] != nil }) && fields[role] == nil {
 			fields[role] = mustMarshal(text)
 		}
 	}

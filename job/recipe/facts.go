@@ -56,8 +56,8 @@ type Base struct {
 	// UntrainedEnd means that the model never learned the chat template's end-of-turn token, and that the method
 	// cannot train this token.
 	UntrainedEnd bool
-	// TokenRows are the ids of the tokens whose embeddings LoRA has to train, by module.
-	TokenRows map[string][]int
+	// TrainableTokens are the ids of the tokens whose embeddings LoRA has to train, by module.
+	TrainableTokens map[string][]int
 
 	// These fields describe the head that the job starts with, which may come from the adapter.
 	Labels         []string // the classes of a trained head
@@ -73,7 +73,7 @@ type Adapter struct {
 	HasHead bool        // the adapter has a classification head
 	SHA256  string      // hash of the adapter's weights
 
-	Vocabulary job.Vocabulary // the tokens that were added to its base model
+	AddedTokens job.AddedTokens // the tokens that were added to its base model
 }
 
 // Parent describes the run that fork_from names.

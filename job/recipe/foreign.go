@@ -94,6 +94,7 @@ var foreignKeys = []foreignKey{
 	{noEffect, "trust_remote_code datasets.trust_remote_code", "a model's own code is never run"},
 
 	// The method
+	{different, "peft_trainable_token_indices", "new tokens are trained anyway; for others, write lora.trainable_token_indices"},
 	{different, "lora_target", "write lora.target_modules, with module names; all is all-linear, the default"},
 	{different, "peft_config lora_config", "write method: lora, and its keys under lora, as in lora: {r: 16}"},
 	{different, "use_peft", "write method: lora, or method: full"},
@@ -198,7 +199,7 @@ var foreignKeys = []foreignKey{
 	{noEffect, "per_device_eval_batch_size eval_batch_size", "evaluation takes micro_batch_size examples at a time"},
 	{switchedOn, "use_mlflow mlflow_*", "write report_to: mlflow, and set the variables MLFLOW_TRACKING_URI and MLFLOW_EXPERIMENT_NAME"},
 	{
-		unsupported, "wandb use_wandb wandb_* use_swanlab swanlab_* use_comet comet_* trackio_* use_otel_metrics otel_*",
+		noEffect, "wandb use_wandb wandb_* use_swanlab swanlab_* use_comet comet_* trackio_* use_otel_metrics otel_*",
 		"the trackers are TensorBoard and, with report_to: mlflow, MLflow",
 	},
 	{noEffect, "run_name", "trackers name a run after its output_dir"},

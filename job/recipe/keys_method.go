@@ -196,10 +196,10 @@ func loraKeys() []key {
 			name: "lora.trainable_token_indices",
 			doc:  "the new tokens, and those with a loss that the base model never learned",
 			choose: func(r *resolver) (any, string) {
-				if r.facts.Base.TokenRows == nil {
+				if r.facts.Base.TrainableTokens == nil {
 					return nil, ""
 				}
-				return r.facts.Base.TokenRows, "the base model has not learned these tokens"
+				return r.facts.Base.TrainableTokens, "the base model has not learned these tokens"
 			},
 			check: func(r *resolver) string {
 				return checkEach(r.spec.LoRA.TrainableTokenIndices, "distinct ids from 0", func(_ string, ids []int) bool {

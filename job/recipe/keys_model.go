@@ -31,17 +31,19 @@ func modelKeys() []key {
 			name:   "tokens",
 			role:   NamesBase,
 			doc:    "none, or those of `init_from`",
-			derive: func(r *resolver) any { return r.facts.Adapter.Vocabulary.Tokens },
-			check:  func(r *resolver) string { return r.checkVocabulary(len(r.spec.Tokens), r.spec.CheckTokens()) },
+			reason: "the adapter needs its tokens",
+			derive: func(r *resolver) any { return r.facts.Adapter.AddedTokens.Tokens },
+			check:  func(r *resolver) string { return r.checkAddedTokens(r.spec.Tokens != nil, r.spec.CheckTokens()) },
 			remote: noValue,
 		},
 		{
 			name:   "special_tokens",
 			role:   NamesBase,
 			doc:    "none, or those of `init_from`",
-			derive: func(r *resolver) any { return r.facts.Adapter.Vocabulary.SpecialTokens },
+			reason: "the adapter needs its tokens",
+			derive: func(r *resolver) any { return r.facts.Adapter.AddedTokens.SpecialTokens },
 			check: func(r *resolver) string {
-				return r.checkVocabulary(len(r.spec.SpecialTokens), r.spec.CheckSpecialTokens())
+				return r.checkAddedTokens(r.spec.SpecialTokens != nil, r.spec.CheckSpecialTokens())
 			},
 			remote: noValue,
 		},
@@ -91,12 +93,10 @@ func modelKeys() []key {
 
 const onlyFrozenWeights = "true with method full; only frozen weights can be quantized: use another method, such as lora"
 
-// checkVocabulary checks a key that adds tokens. count is the number of its entries, and err is what is wrong with them.
-func (r *resolver) checkVocabulary(count int, err error) string {
+// checkAddedTokens checks a key that adds tokens. err is what is wrong with its value.
+func (r *resolver) checkAddedTokens(isSet bool, err error) string {
 	if err != nil {
 		return err.Error()
 	}
-
-	trainsEmbeddings := r.spec.Method == "lora" || !r.isNotFull()
-	return when(count > 0 && !trainsEmbeddings, "method %s cannot train a token's embedding; expected method lora or full", r.spec.Method)
+	return when(isSet && r.spec.IsFitted(), "method %s uses the base model as it is; expected method lora or full", r.spec.Method)
 }

@@ -123,9 +123,9 @@ func chooseLabels(r *resolver) (any, string) {
 	return headLabels, ""
 }
 
-// minClassSize is the least number of examples that a class counts as, for its weight. A smaller class may be a labeling mistake,
-// and the weight of its examples would be huge.
-const minClassSize = 10
+// minClassSize returns the least number of examples that a class counts as, for its weight, given the size of the largest class. A
+// smaller class may be a labeling mistake, and the weight of its examples would be huge.
+func minClassSize(largest int) int { return min(10, max(1, largest/4)) }
 
 // chooseBalance weights the classes if one of them is rare, unless the recipe weights its datasets.
 func chooseBalance(r *resolver) (any, string) {
@@ -135,7 +135,11 @@ func chooseBalance(r *resolver) (any, string) {
 		return nil, ""
 	}
 
-	if !job.IsRare(max(minClassSize, sizes[0]), slices.Max(sizes)) {
+	// Below this size, a class can be rare by chance.
+	const minLargest = 40
+
+	largest := slices.Max(sizes)
+	if largest < minLargest || !job.IsRare(sizes[0], largest) {
 		return nil, ""
 	}
 	return "weights", "a class is rare; none turns it off"
@@ -149,20 +153,22 @@ func chooseClassWeights(r *resolver) (any, string) {
 		return nil, ""
 	}
 
-	n := 0
+	n, largest := 0, 0
 	for _, count := range counts {
 		n += count
+		largest = max(largest, count)
 	}
+	minSize := minClassSize(largest)
 
 	// A class below the minimum size counts as a fraction of a class.
 	classes := 0.0
 	for _, label := range r.spec.Labels {
-		classes += min(1, float64(max(1, counts[label]))/minClassSize)
+		classes += min(1, float64(max(1, counts[label]))/float64(minSize))
 	}
 
 	var weights []float64
 	for _, label := range r.spec.Labels {
-		weights = append(weights, float64(n)/(classes*float64(max(minClassSize, counts[label]))))
+		weights = append(weights, float64(n)/(classes*float64(max(minSize, counts[label]))))
 	}
 	return weights, ""
 }

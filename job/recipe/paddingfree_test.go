@@ -77,7 +77,7 @@ func TestPackedLanesAreChecked(t *testing.T) {
 }
 
 func TestTheBatchOfPackedRowsGrowsWithTheData(t *testing.T) {
-	for rows, want := range map[int][2]int{500: {8, 1}, 15_000: {8, 1}, 20_000: {8, 2}, 5_000_000: {16, 4}} {
+	for rows, want := range map[int][2]int{500: {8, 1}, 15_000: {8, 2}, 20_000: {8, 4}, 5_000_000: {16, 4}} {
 		f := facts(4096, 10*rows, nil, 500)
 		f.Tokens.Epoch.Count = rows
 

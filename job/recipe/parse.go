@@ -258,6 +258,9 @@ func (p *parser) readMap(v reflect.Value, name string, n *yaml.Node) {
 			expected = "names with texts, such as {query: TEXT}"
 		case reflect.Slice:
 			expected = "names with lists, such as {assistant: [agent]}"
+			if v.Type().Elem().Elem().Kind() == reflect.Int {
+				expected = "names with lists, such as {embed_tokens: [7]}"
+			}
 		}
 		p.fail(n.Line, name, fmt.Errorf("%s%s; expected %s", keyPrefix(name), describeNode(n), expected))
 		return

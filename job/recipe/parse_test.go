@@ -86,7 +86,7 @@ func TestParseReadsEveryKey(t *testing.T) {
 	want := job.Spec{
 		Model: job.Model{
 			BaseModel:             "models/gpt2",
-			Vocabulary:            job.Vocabulary{Tokens: []string{"<dose>"}, SpecialTokens: map[string][]string{"eos_token": {"<end>"}}},
+			AddedTokens:           job.AddedTokens{Tokens: []string{"<dose>"}, SpecialTokens: map[string][]string{"eos_token": {"<end>"}}},
 			BF16:                  new(true),
 			FlashAttention:        true,
 			LoadIn4Bit:            true,
@@ -400,7 +400,6 @@ func TestParseRefuses(t *testing.T) {
 		{small + "watch_tokens: 0", "watch_tokens: 0; expected a number from 1, or leave the key out"},
 		{small + "sequence_len: 1", "r.yaml:4: sequence_len: 1; expected a number from 2"},
 		{small + "report_to: wandb", "wandb is not supported yet; expected mlflow, tensorboard or none"},
-		{small + "wandb_project: x", "wandb_project is not supported: the trackers are TensorBoard"},
 		{small + "mlflow_tracking_uri: x", "write report_to: mlflow, and set the variables MLFLOW_TRACKING_URI"},
 		{small + "logging_step: 10", "the nearest key is logging_steps"},
 		{small + "layer_lr_decay: 0.9\n", "r.yaml:4: layer_lr_decay: 0.9 with method lora"},

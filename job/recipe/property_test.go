@@ -69,6 +69,9 @@ func sampleValues(k *key) (values []string) {
 	case reflect.Float64:
 		return []string{"0", "0.1", "0.25", "1", "3"}
 	case reflect.Map:
+		if typ == reflect.TypeFor[map[string][]int]() {
+			return []string{`{"1":[2]}`}
+		}
 		return []string{`{"1":2}`}
 	case reflect.Slice:
 		if typ.Elem().Kind() == reflect.String {

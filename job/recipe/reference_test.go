@@ -110,7 +110,7 @@ func (k *key) owner() reflect.Type {
 var fieldComments = sync.OnceValue(func() map[string]string {
 	comments := map[string]string{}
 
-	for _, name := range []string{"spec.go", "dataset.go", "settings.go", "graders.go", "vocabulary.go"} {
+	for _, name := range []string{"spec.go", "dataset.go", "settings.go", "graders.go", "addedtokens.go"} {
 		file := must(goparser.ParseFile(token.NewFileSet(), "../"+name, nil, goparser.ParseComments))
 		for n := range ast.Preorder(file) {
 			spec, isType := n.(*ast.TypeSpec)

@@ -183,9 +183,9 @@ func TestSettingsSayWhereTheyCameFrom(t *testing.T) {
 		{settings, "weight_decay", "0.1 flag false "},
 		{settings, "lora.r", "3 init_from false "},
 		{settings, "adam_beta1", "0.9 default false as in transformers"},
-		{settings, "num_epochs", "3 default true as usual"},
+		{settings, "num_epochs", "4 default true for enough steps"},
 		{settings, "length_buckets", "[24] default true the lengths of the data, in tokens"},
-		{onResuming, "num_epochs", "3 checkpoint false "},
+		{onResuming, "num_epochs", "4 checkpoint false "},
 	} {
 		s := tt.settings[slices.IndexFunc(tt.settings, func(s Setting) bool { return s.Key == tt.key })]
 		if got := fmt.Sprintf("%s %s %t %s", s.Text(), s.Source, s.Chosen, s.Reason); got != tt.want {
@@ -294,7 +294,7 @@ func TestSequenceLenIsOnlyALimit(t *testing.T) {
 }
 
 func TestTheBatchFollowsFromAnyOfItsKeys(t *testing.T) {
-	short := facts(384, 2000, []int{20}, 0)
+	short := facts(384, 5000, []int{20}, 0)
 	long := facts(4096, 2000, []int{500}, 0)
 
 	for _, tt := range []struct {

@@ -4,9 +4,11 @@ import (
 	"bufio"
 	"errors"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 
+	"carillon/internal/diskspace"
 	"carillon/internal/safetensors"
 	"carillon/nn"
 )
@@ -36,6 +38,14 @@ func writeResized(path, from string, traits nn.Traits, rows int) (written bool, 
 	}
 	if !grows {
 		return false, nil
+	}
+
+	var size int64
+	for _, t := range infos {
+		size += t.Bytes()
+	}
+	if err := diskspace.Check(filepath.Dir(path), size); err != nil {
+		return false, err
 	}
 
 	f, err := os.Create(path)

@@ -1,7 +1,7 @@
 // Package vocabulary adds tokens to a base model, as add_tokens and resize_token_embeddings do in transformers.
 //
-// The result is a model directory in the cache, so that training, inference and export need no rule of their own for new tokens.
-// The same base model and tokens always give the same files, and so the same hash.
+// The result is an ordinary model directory in the cache. The same base model and tokens always give the same files, and so the same
+// hash: a result records only its tokens, and whatever opens it extends the base model again. A failure leaves nothing in the cache.
 package vocabulary
 
 import (
@@ -27,7 +27,7 @@ import (
 
 // Extend returns the directory of the model in dir with the tokens of v. That is dir itself if the model has them all. If dir lacks
 // the weights, so does the result.
-func Extend(ctx context.Context, dir string, v job.Vocabulary) (string, error) {
+func Extend(ctx context.Context, dir string, v job.AddedTokens) (string, error) {
 	if v.IsEmpty() {
 		return dir, nil
 	}
@@ -39,7 +39,7 @@ func Extend(ctx context.Context, dir string, v job.Vocabulary) (string, error) {
 	return extended, nil
 }
 
-func extend(ctx context.Context, dir string, v job.Vocabulary) (string, error) {
+func extend(ctx context.Context, dir string, v job.AddedTokens) (string, error) {
 	if err := errors.Join(v.CheckTokens(), v.CheckSpecialTokens()); err != nil {
 		return "", err
 	}
@@ -71,7 +71,7 @@ func extend(ctx context.Context, dir string, v job.Vocabulary) (string, error) {
 }
 
 // tokensOf lists the tokens in the order in which Axolotl adds them.
-func tokensOf(v job.Vocabulary) []tokenizer.NewToken {
+func tokensOf(v job.AddedTokens) []tokenizer.NewToken {
 	var tokens []tokenizer.NewToken
 	add := func(role string, texts []string) {
 		for _, text := range texts {

@@ -64,7 +64,7 @@ func (x *reproduction) compareBaseAlone(ctx context.Context, spec job.Spec) {
 		return
 	}
 
-	dir, err := vocabulary.Extend(ctx, dir, spec.Vocabulary)
+	dir, err := vocabulary.Extend(ctx, dir, spec.AddedTokens)
 	if err != nil {
 		return
 	}

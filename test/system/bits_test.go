@@ -62,7 +62,8 @@ func TestSameBitsWithNewTokens(t *testing.T) {
 	t.Parallel()
 
 	set := []string{"tokens=[morning]", "special_tokens={eos_token: <end>}"}
-	newRun(t, spec(t, set...), 3, "kill=n2@4").checkBits(t, undisturbedOutcome(t, spec(t, set...)))
+	_, want := newRun(t, spec(t, set...), 1, "").runToEnd(t)
+	newRun(t, spec(t, set...), 3, "kill=n2@4").checkBits(t, want)
 }
 
 // All nodes are killed in one step. The job resumes from its checkpoint with more nodes.

@@ -210,7 +210,7 @@ func TestAnAddedTokenThatCannotBeLearnedIsRefused(t *testing.T) {
 		isRefused           bool
 	}{
 		{"ab", inAnswer, "method=lora", false},
-		{"ab", inAnswer, "lora.modules_to_save=[wte]", true},
+		{"ab", inAnswer, "lora.modules_to_save=[embed_tokens]", true},
 		{"ab", inAnswer, "method=prefix", true},
 		{"ab", inAnswer, "lora.modules_to_save=[lm_head]", false},
 		{"ab", inAnswer, "method=full", false},

@@ -81,6 +81,11 @@ func TestAJobContinuesWithTheTokensOfInitFrom(t *testing.T) {
 	p, _ := planAndNotes(t, recipe)
 	checkResumesAlike(t, p)
 
+	_, err := plan.Make(t.Context(), env, must(recipe.With("tokens=<more>")))
+	if err == nil || !strings.Contains(err.Error(), "merge the adapter") {
+		t.Errorf("with another token: %v", err)
+	}
+
 	curve := must(first.Curve())
 	want := *curve[len(curve)-1].EvalLoss
 	if got := must(trained(t, recipe).Curve())[0].Loss; math.Abs(got-want) > 1e-4 {
@@ -108,13 +113,26 @@ func TestAnUntrainedEOSGetsTrainableRows(t *testing.T) {
 	}
 }
 
+func TestATokenThatTheModelHasIsNotNew(t *testing.T) {
+	t.Parallel()
+
+	base := tinyDecoder(t, true, 0)
+	for set, isChanged := range map[string]bool{"{eos_token: <|endoftext|>}": false, "{pad_token: <|endoftext|>}": true} {
+		p, _ := planAndNotes(t, recipeOfRecord(t, base, `{"text": "q"}`, "method=ia3", "special_tokens="+set))
+		if (p.Spec.BaseModel != base) != isChanged {
+			t.Errorf("%s: the base model is %s", set, p.Spec.BaseModel)
+		}
+	}
+}
+
 func TestTokensThatAJobCannotLearnAreRefused(t *testing.T) {
 	t.Parallel()
 	base := tinyDecoder(t, false, 0)
 
 	for set, want := range map[string]string{
-		"method=prefix":                                    "tokens: method prefix cannot train a token's embedding",
-		"special_tokens={end: x}":                          `"end" is no role`,
+		"method=prefix":                                    "leaves their embeddings frozen: use method lora or full",
+		"tokens=Größe":                                     "transformers would garble it",
+		"special_tokens={end: x}":                          `"end" is unknown`,
 		"special_tokens={eos_token: [a, b]}":               "eos_token has 2 tokens",
 		"lora.modules_to_save=[lm_head]":                   `embeddings of the new tokens "<|im_end|>", "<|im_start|>" frozen`,
 		"lora.modules_to_save=[embed_tokens]":              `never learned the added tokens "<|im_end|>"`,
