@@ -53,6 +53,7 @@ type builder struct {
 	one      *Node    // a 1 computed at run time; materialize divides by it to make XLA store a tensor
 	cache    *KVCache // set for text generation
 	flash    flashState
+	angles   []blockAngles // see Rotary.AnglesOfBlock
 
 	trained        int   // how often a trainable parameter has been used so far
 	balance        *Node // see BalanceLoad; may be nil

@@ -1,6 +1,8 @@
 package nn
 
 import (
+	"reflect"
+
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
@@ -51,6 +53,30 @@ func (r Rotary) Angles(positions *Node) (cos, sin *Node) {
 	cos = Scale(cos, r.Factor)
 	sin = Scale(sin, r.Factor)
 	return Reshape(cos, b, 1, t, len(r.Frequencies)), Reshape(sin, b, 1, t, len(r.Frequencies))
+}
+
+// blockAngles are the results of Rotary.Angles for some positions.
+type blockAngles struct {
+	rotary              Rotary
+	positions, cos, sin *Node
+}
+
+// AnglesOfBlock returns r.Angles(positions) for the block at p. In the graph of a whole model, blocks with equal angles share them,
+// because GoMLX compares each new table with all earlier ones.
+func (r Rotary) AnglesOfBlock(p Params, positions *Node) (cos, sin *Node) {
+	if p.b.unit != nil {
+		return r.Angles(positions)
+	}
+
+	for _, a := range p.b.angles {
+		if a.positions == positions && reflect.DeepEqual(a.rotary, r) {
+			return a.cos, a.sin
+		}
+	}
+
+	cos, sin = r.Angles(positions)
+	p.b.angles = append(p.b.angles, blockAngles{rotary: r, positions: positions, cos: cos, sin: sin})
+	return cos, sin
 }
 
 // table returns the cosines and sines [rows, r/2] of the positions 0, step, 2·step…

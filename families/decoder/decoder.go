@@ -193,7 +193,7 @@ func (b *block) rotate(x *Node) *Node {
 		return x
 	}
 	if b.cos == nil {
-		b.cos, b.sin = b.rotary.Angles(b.s.Positions)
+		b.cos, b.sin = b.rotary.AnglesOfBlock(b.p, b.s.Positions)
 	}
 	return nn.Rotate(x, b.cos, b.sin)
 }

@@ -43,7 +43,7 @@ func (m Model) attention(p nn.Params, l layer, x *Node, s nn.Sequence) *Node {
 	d := m.HiddenSize
 	qkv := m.linear(p.In("Wqkv").As(nn.Query|nn.Key|nn.Value), x, 3*d, m.AttentionBias)
 	q, k, v := nn.SplitQKV(qkv, m.NumAttentionHeads)
-	cos, sin := l.rotary.Angles(s.Positions)
+	cos, sin := l.rotary.AnglesOfBlock(p, s.Positions)
 	scores := nn.Scores{Scale: 1 / math.Sqrt(float64(d/m.NumAttentionHeads)), Window: l.window}
 
 	y := nn.BidirectionalAttention(p, s, nn.Rotate(q, cos, sin), nn.Rotate(k, cos, sin), v, scores)
