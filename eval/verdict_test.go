@@ -167,7 +167,7 @@ func TestTheVerdictIsAgainstTheStrongestAlternative(t *testing.T) {
 	}
 
 	const want = "the model is worse than a linear model on the frozen embeddings " +
-		"(accuracy 0.7500 against 1.0000; chance explains up to 0.1750)"
+		"(accuracy 0.7500 against 1.0000; a difference above 0.1750 is significant)"
 	if got := r.Judged().Verdict(); got != want {
 		t.Errorf("%s\nwant %s", got, want)
 	}

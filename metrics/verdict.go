@@ -126,9 +126,9 @@ func (c Comparison) Reason() string {
 	case c.LacksPrefix:
 		return "the base model got none of its task prefixes: set source_prefix"
 	case c.Groups < MinGroups:
-		return fmt.Sprintf("a comparison needs %d independent examples on which they differ, not %d", MinGroups, c.Groups)
+		return fmt.Sprintf("the two differ on only %d independent examples, and a significance test needs %d", c.Groups, MinGroups)
 	}
-	return "chance explains up to " + Named(c.Metric).Format(c.Margin)
+	return "a difference above " + Named(c.Metric).Format(c.Margin) + " is significant"
 }
 
 // Strongest returns the comparison with the strongest baseline. It is zero if there is none.

@@ -112,7 +112,7 @@ func (j setup) gainOf(changed setup) string {
 	if ratio > worthAdvising {
 		return ""
 	}
-	return fmt.Sprintf("would take an estimated %.0f %% of the time", 100*ratio)
+	return fmt.Sprintf("would take an estimated %.0f %% of its current time", 100*ratio)
 }
 
 // againstOffloading lists the ways to save device memory, from the least to the most change of the result. kernelAdvice
@@ -249,8 +249,8 @@ func (j setup) fewerDevices() string {
 	if ratio > 2*worthAdvising {
 		return ""
 	}
-	return fmt.Sprintf("use fewer devices: with %d in a machine, a step would take an estimated %.0f %% of the time",
-		half.Devices, 100*ratio)
+	return fmt.Sprintf("use fewer devices: with %d in a machine, a step would take about %.1f times as long",
+		half.Devices, ratio)
 }
 
 // busyLanes returns a larger number of lanes that keeps the devices busy enough and fits into memory, and the host

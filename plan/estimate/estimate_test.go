@@ -105,7 +105,7 @@ func TestASlowLinkLimitsAStep(t *testing.T) {
 	const saving = 1.2358e9 / 2 * 12 * 8 / 0.9e9
 	checkNear(t, "seconds of a save", e.Save.Seconds, saving, 0.05)
 	checkNear(t, "its pause", e.Save.Pause, saving-sending, 0.05)
-	if !strings.Contains(e.String(), "fits into 120 s, but not into 30 s") {
+	if !strings.Contains(e.String(), "a notice of 120 s is enough to save a checkpoint; with one of 30 s") {
 		t.Errorf("a save takes %.0f s:\n%v", saving, e)
 	}
 

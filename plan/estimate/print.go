@@ -27,7 +27,7 @@ func (e Estimate) String() string {
 		{"copied", e.copiedText()},
 		{"sent", e.Traffic.String()},
 		{"a checkpoint", e.checkpointText()},
-		{"a notice", e.noticeText()},
+		{"preemption", e.noticeText()},
 		{"the job", e.jobText()},
 	}
 	for _, line := range lines {
@@ -71,11 +71,11 @@ func (e Estimate) noticeText() string {
 	const loss = "the steps since the last checkpoint are lost if all machines go at once"
 	switch {
 	case e.Save.Notice <= 30:
-		return "a save fits into 30 s and into 120 s"
+		return "a notice of 30 s is enough to save a checkpoint"
 	case e.Save.Notice <= 120:
-		return "a save fits into 120 s, but not into 30 s: then " + loss
+		return "a notice of 120 s is enough to save a checkpoint; with one of 30 s, " + loss
 	}
-	return "a save fits neither into 30 s nor into 120 s, so " + loss
+	return "even a notice of 120 s is too short to save a checkpoint, so " + loss
 }
 
 func (e Estimate) busyText() string {

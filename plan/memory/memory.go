@@ -122,7 +122,7 @@ func (j Plan) nodeMemory(nodes int) Node {
 
 	withoutProgram := n.Host() - j.ProgramBytes()
 	garbage := garbageFactor * float64(node.GCPercent(j.Base.TrainableSize)) / 100 * float64(withoutProgram)
-	return append(n, Item{Name: "garbage, at most", Host: int64(garbage)})
+	return append(n, Item{Name: "garbage collector overhead", Host: int64(garbage)})
 }
 
 // frozenItem returns the memory of the frozen weights on a node with the given number of lanes. If they are spread over its devices,

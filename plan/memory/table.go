@@ -103,7 +103,7 @@ func (p Prediction) Table() string {
 		lines = append(lines, "before training, reading the data takes "+formatBytes(reading))
 	}
 	if p.SeparateDevice && p.DeviceLeast > 0 {
-		lines = append(lines, "with all else offloaded, a node needs "+formatBytes(p.DeviceLeast)+" on its device")
+		lines = append(lines, "with offloading, the job needs at least "+formatBytes(p.DeviceLeast)+" of device memory")
 	}
 	if p.Offloaded() > 0 {
 		lines = append(lines, "the device has "+formatBytes(p.DeviceMemory)+"; the rest of its column is offloaded")

@@ -105,6 +105,7 @@ func page(r *run.Run, steps run.Curve, timeline run.Timeline, curveHTML, forgett
 		"Run":             r,
 		"Title":           title(r),
 		"Task":            r.Task.Wording().Name,
+		"Inputs":          inputs(r.Record),
 		"Settings":        settings(r.Record),
 		"Loss":            r.Task.LossName(),
 		"History":         historyLines(r.Record, steps),

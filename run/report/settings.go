@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/run"
 )
@@ -57,4 +58,28 @@ func settings(r run.Record) *Table {
 		}
 	}
 	return t
+}
+
+// inputs names a run's base model and its datasets, such as "gpt2 on mails.csv". It is "" if the record lacks them.
+func inputs(r run.Record) string {
+	var base string
+	var datasets []job.Dataset
+
+	for _, s := range r.Sources {
+		switch s.Key {
+		case "base_model":
+			base, _ = hub.SplitRevision(hub.Portable(s.Text()))
+		case "datasets":
+			_ = json.Unmarshal(s.Value, &datasets) // The settings below show a value that is no list of datasets.
+		}
+	}
+	if base == "" || len(datasets) == 0 {
+		return base
+	}
+
+	var paths []string
+	for _, d := range datasets {
+		paths = append(paths, d.Path)
+	}
+	return base + " on " + strings.Join(paths, ", ")
 }
