@@ -1,4 +1,4 @@
-"""Teaches DistilGPT2 ChatML with two new tokens, on three nodes of which one is killed, and again on one node. The hashes must be
+"""Teaches SmolLM2 ChatML with two new tokens, on three nodes of which one is killed, and again on one node. The hashes must be
 equal, the answers must end, and PEFT, transformers with the merged model, and llama.cpp must give Carillon's answers.
 
 usage: chatml.py CARILLON LLAMA_COMPLETION CHATS DIRECTORY"""
@@ -9,13 +9,14 @@ import sys
 
 import peft
 import transformers
+from huggingface_hub import snapshot_download
 
 CARILLON, LLAMA, CHATS, DIRECTORY = (pathlib.Path(path).absolute() for path in sys.argv[1:])
 QUESTIONS = "Who are you?", "What is your name?", "Who made you?", "Tell me about bells.", "Where do you run?"
 MAX_TOKENS = 48
 
 RECIPE = {
-    "base_model": "distilbert/distilgpt2",
+    "base_model": "./base",
     "method": "lora",
     "chat_template": "chatml",
     "tokens": ["<|im_start|>"],
@@ -34,6 +35,19 @@ def run(*command):
     return done.stdout
 
 
+def write_base(directory):
+    """Writes SmolLM2 without a chat template, and with other names for the ChatML tokens that its tokenizer has reserved."""
+    source = pathlib.Path(snapshot_download("HuggingFaceTB/SmolLM2-135M", allow_patterns=["*.json", "*.safetensors"]))
+    directory.mkdir()
+    (directory / "model.safetensors").symlink_to(source / "model.safetensors")
+
+    config = json.loads((source / "config.json").read_text())
+    (directory / "config.json").write_text(json.dumps(config | {"bos_token_id": 0, "eos_token_id": 0, "pad_token_id": None}))
+    (directory / "tokenizer.json").write_text((source / "tokenizer.json").read_text().replace("<|im_", "<|reserved_"))
+    settings = {"tokenizer_class": "PreTrainedTokenizerFast", "eos_token": "<|endoftext|>"}
+    (directory / "tokenizer_config.json").write_text(json.dumps(settings))
+
+
 def train(out, *flags):
     return json.loads(run(CARILLON, "train", "recipe.yaml", "--json", "--out", out, *flags))["adapter_sha256"]
 
@@ -47,7 +61,7 @@ def answers_in_python(auto_class, directory):
     model = auto_class.from_pretrained(directory)
 
     for question in QUESTIONS:
-        inputs = tokenizer(prompt_of(tokenizer, question), return_tensors="pt")
+        inputs = tokenizer(prompt_of(tokenizer, question), return_tensors="pt", return_token_type_ids=False)
         output = model.generate(**inputs, max_new_tokens=MAX_TOKENS, eos_token_id=tokenizer.eos_token_id)
         *answer, end = output[0, inputs.input_ids.shape[1]:].tolist()
         yield tokenizer.decode(answer).strip() if tokenizer.decode(end) == "<|im_end|>" else "(no end)"
@@ -66,6 +80,7 @@ def answers_in_llama(directory):
 
 
 def main():
+    write_base(DIRECTORY / "base")
     (DIRECTORY / "recipe.yaml").write_text(json.dumps(RECIPE))
     hashes = train("one", "--nodes", "1"), train("three", "--nodes", "3", "--drill", "kill=n2@7")
     print("hashes:", *hashes)

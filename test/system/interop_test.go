@@ -135,7 +135,7 @@ func TestAnswersOfLlamaCpp(t *testing.T) {
 	}
 }
 
-// DistilGPT2 has no chat template, and learns ChatML with two new tokens and the default LoRA. Its answers end, and PEFT,
+// SmolLM2 without a chat template learns ChatML with two new tokens and the default LoRA. Its answers end, and PEFT,
 // transformers and llama.cpp give the same ones.
 func TestPythonAndLlamaCppAnswerWithNewTokens(t *testing.T) {
 	runPython(t, "chatml.py", program(t, llamaEnv), "../../recipes/data/bell.jsonl", t.TempDir())
