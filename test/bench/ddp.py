@@ -1,16 +1,20 @@
 """The other side of make bench SUITE=cluster (test/cluster/bench_test.go): PEFT with DistributedDataParallel, under torchrun.
 
-    torchrun ... test/bench/ddp.py JOB DIR float32|fp16
+    torchrun ... test/bench/ddp.py JOB DIR float32|fp16|torchft
 
-JOB is a file with a trainerJob (trainerjob.go). The global batch stays the same when a machine is lost. DIR is shared by the machines,
-and gets the checkpoint, progress.json after each step, and result.json.
+JOB is a file with a trainerJob (trainerjob.go). The adapter starts from Carillon's initial values, and the global batch stays the same
+when a machine is lost. With float32 or fp16, torchrun then restarts the workers from a checkpoint. With torchft, they continue.
+
+DIR is shared by the machines, and gets the checkpoint, progress.json after each step, and result.json.
 """
 import datetime
 import hashlib
 import json
 import math
+import os
 import pathlib
 import sys
+import time
 
 import peft
 import torch
@@ -20,8 +24,15 @@ from torch.distributed.algorithms.ddp_comm_hooks.default_hooks import fp16_compr
 
 import jobs
 
+sys.path.append(str(pathlib.Path(__file__).parent.parent / "quality"))
+import rng
+
+MACHINES = 2
 TIMEOUT = datetime.timedelta(seconds=10)  # as in Carillon
-BUCKET_MB = 2  # The default of 25 would hold all of LoRA's gradients, so that nothing overlaps the backward pass.
+
+# The ranks have the same weights already, and init_sync would send the frozen ones too. A bucket of the default 25 MB would hold all
+# of LoRA's gradients, so that nothing overlaps the backward pass.
+DDP_OPTIONS = dict(init_sync=False, broadcast_buffers=False, bucket_cap_mb=2, gradient_as_bucket_view=True)
 
 
 def replace(path, write):
@@ -29,55 +40,115 @@ def replace(path, write):
     path.with_suffix(".tmp").replace(path)
 
 
-def main():
-    job, out = json.loads(pathlib.Path(sys.argv[1]).read_text()), pathlib.Path(sys.argv[2])
-    spec, steps = job["spec"], job["steps"]
-    out.mkdir(exist_ok=True)
+class Worker:
+    """Has the model, the optimizer and the batches of one machine."""
 
-    torch.manual_seed(spec["seed"])
-    model, tokenizer = jobs.load(spec)
-    assert model.num_parameters(only_trainable=True) == job["trainable"]
-    collate = transformers.DataCollatorForSeq2Seq(tokenizer)
+    def __init__(self, job, out):
+        self.job, self.spec, self.out = job, job["spec"], out
 
-    trainable = [p for p in model.parameters() if p.requires_grad]
-    optimizer = torch.optim.AdamW(trainable, lr=spec["learning_rate"], weight_decay=0, fused=True)
-    schedule = transformers.get_scheduler(spec["lr_scheduler"], optimizer, math.ceil(len(steps) * spec["warmup_ratio"]), len(steps))
+        torch.manual_seed(self.spec["seed"])
+        self.model, tokenizer = jobs.load(self.spec)
+        assert self.model.num_parameters(only_trainable=True) == job["trainable"]
+        rng.initialize(self.model.train(), self.spec["seed"])
+        self.collate = transformers.DataCollatorForSeq2Seq(tokenizer)
 
-    if (out / "checkpoint.pt").exists():
-        saved = torch.load(out / "checkpoint.pt")
-        peft.set_peft_model_state_dict(model, saved["adapter"])
-        optimizer.load_state_dict(saved["optimizer"])
-        schedule.load_state_dict(saved["schedule"])
+        steps = len(job["steps"])
+        warmup_steps = math.ceil(steps * self.spec["warmup_ratio"])
+        self.trainable = [p for p in self.model.parameters() if p.requires_grad]
+        self.optimizer = torch.optim.AdamW(self.trainable, lr=self.spec["learning_rate"], weight_decay=0, fused=True)
+        self.schedule = transformers.get_scheduler(self.spec["lr_scheduler"], self.optimizer, warmup_steps, steps)
 
+        if (out / "checkpoint.pt").exists():
+            self.load_state_dict(torch.load(out / "checkpoint.pt"))
+
+    def state_dict(self):
+        adapter = peft.get_peft_model_state_dict(self.model)
+        return dict(adapter=adapter, optimizer=self.optimizer.state_dict(), schedule=self.schedule.state_dict())
+
+    def load_state_dict(self, state):
+        peft.set_peft_model_state_dict(self.model, state["adapter"])
+        self.optimizer.load_state_dict(state["optimizer"])
+        self.schedule.load_state_dict(state["schedule"])
+
+    def has_finished(self):
+        return self.schedule.last_epoch == len(self.job["steps"])
+
+    def backward(self, ddp, rank, size):
+        rows = self.job["steps"][self.schedule.last_epoch]
+        tokens = sum(label != -100 for row in rows for label in row["labels"][1:])
+
+        self.optimizer.zero_grad()
+        ddp(**self.collate(rows[rank::size]), use_cache=False, num_items_in_batch=tokens / size).loss.backward()
+
+    def update(self, rank, size):
+        torch.nn.utils.clip_grad_norm_(self.trainable, self.spec["max_grad_norm"])
+        self.optimizer.step()
+        self.schedule.step()
+
+        step = self.schedule.last_epoch
+        if rank == 0 and step % self.spec["save_steps"] == 0:
+            replace(self.out / "checkpoint.pt", lambda path: torch.save(self.state_dict(), path))
+        if rank == 0:
+            replace(self.out / "progress.json", lambda path: path.write_text(json.dumps(dict(step=step, nodes=size))))
+
+    def write_result(self):
+        digest = hashlib.sha256(b"".join(p.detach().numpy().tobytes() for p in self.trainable)).hexdigest()
+        loss = jobs.validation_loss(self.model.eval(), self.job["validation"])
+        (self.out / "result.json").write_text(json.dumps(dict(loss=loss, hash=digest)))
+
+
+def train_with_ddp(worker, in_fp16):
     dist.init_process_group("gloo", timeout=TIMEOUT)
     rank, size = dist.get_rank(), dist.get_world_size()
 
-    # The ranks have the same weights already. init_sync would send the frozen ones too.
-    ddp = torch.nn.parallel.DistributedDataParallel(model.train(), init_sync=False, broadcast_buffers=False, bucket_cap_mb=BUCKET_MB,
-                                                    gradient_as_bucket_view=True)
-    if sys.argv[3] == "fp16":
+    ddp = torch.nn.parallel.DistributedDataParallel(worker.model, **DDP_OPTIONS)
+    if in_fp16:
         ddp.register_comm_hook(None, fp16_compress_hook)
 
-    for step in range(schedule.last_epoch + 1, len(steps) + 1):
-        rows = steps[step - 1]
-        tokens = sum(label != -100 for row in rows for label in row["labels"][1:])
-        ddp(**collate(rows[rank::size]), use_cache=False, num_items_in_batch=tokens / size).loss.backward()
-
-        torch.nn.utils.clip_grad_norm_(trainable, spec["max_grad_norm"])
-        optimizer.step()
-        schedule.step()
-        optimizer.zero_grad()
-
-        if rank == 0 and step % spec["save_steps"] == 0:
-            state = dict(adapter=peft.get_peft_model_state_dict(model), optimizer=optimizer.state_dict(), schedule=schedule.state_dict())
-            replace(out / "checkpoint.pt", lambda path: torch.save(state, path))
-        if rank == 0:
-            replace(out / "progress.json", lambda path: path.write_text(json.dumps(dict(step=step, nodes=size))))
+    while not worker.has_finished():
+        worker.backward(ddp, rank, size)
+        worker.update(rank, size)
 
     dist.destroy_process_group()
+    return rank
+
+
+def train_with_torchft(worker, address):
+    import torchft
+
+    # The quorum is synchronous, because a replica's examples depend on it.
+    manager = torchft.Manager(torchft.ProcessGroupGloo(timeout=TIMEOUT), worker.load_state_dict, worker.state_dict, min_replica_size=1,
+                              use_async_quorum=False, init_sync=False, timeout=TIMEOUT, quorum_timeout=TIMEOUT, hostname=address)
+    ddp = torchft.DistributedDataParallel(manager, worker.model, **DDP_OPTIONS)
+
+    # The first replica would otherwise begin alone.
+    (worker.out / f"ready-{address}").touch()
+    while len(list(worker.out.glob("ready-*"))) < MACHINES:
+        time.sleep(0.05)
+
+    while not worker.has_finished():
+        manager.start_quorum()
+        rank, size = manager.participating_rank(), manager.num_participants()
+        worker.backward(ddp, rank, size)
+        if manager.should_commit():
+            worker.update(rank, size)
+
+    manager.shutdown()
+    return rank
+
+
+def main():
+    job, out, kind = json.loads(pathlib.Path(sys.argv[1]).read_text()), pathlib.Path(sys.argv[2]), sys.argv[3]
+    out.mkdir(exist_ok=True)
+    worker = Worker(job, out)
+
+    if kind == "torchft":
+        rank = train_with_torchft(worker, os.environ["MASTER_ADDR"])
+    else:
+        rank = train_with_ddp(worker, in_fp16=kind == "fp16")
+
     if rank == 0:
-        digest = hashlib.sha256(b"".join(p.detach().numpy().tobytes() for p in trainable)).hexdigest()
-        (out / "result.json").write_text(json.dumps(dict(loss=jobs.validation_loss(model.eval(), job["validation"]), hash=digest)))
+        worker.write_result()
 
 
 if __name__ == "__main__":

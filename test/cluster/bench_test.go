@@ -4,7 +4,10 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"maps"
+	"net"
 	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -16,7 +19,7 @@ import (
 
 // This file is make bench SUITE=cluster.
 
-var python = flag.String("python", "", "compare a cluster with PyTorch's DDP, which this Python has (make bench SUITE=cluster)")
+var python = flag.String("python", "", "compare a cluster with DDP and torchft, which this Python has (make bench SUITE=cluster)")
 
 const (
 	benchSteps  = 16
@@ -34,9 +37,10 @@ func skipWithoutPython(t *testing.T) {
 	}
 }
 
-// A contender is a running job on the hosts h1 and h2. r.job ends with it.
+// A contender is a running job on the hosts h1 and h2.
 type contender struct {
 	progress func() position
+	hasEnded func() bool
 	result   func() outcome // also ends the job's processes
 }
 
@@ -58,67 +62,116 @@ type observation struct {
 	sent int // bytes from h2 to h1 so far
 }
 
-func TestBesideDDP(t *testing.T) {
+// A program is one side of the comparison. Its start gets a new name for each job.
+type program struct {
+	name  string
+	start func(job string) contender
+}
+
+// hostFailure is how a host fails. The host h1 also has Carillon's coordinator, torchrun's rendezvous, or torchft's lighthouse.
+type hostFailure struct{ host, kind string }
+
+// samples has the figures of all runs, by what they measure.
+type samples map[string][]float64
+
+func (s samples) add(job, what string, figure float64) {
+	s[job+": "+what] = append(s[job+": "+what], figure)
+}
+
+func (s samples) report(t *testing.T) {
+	for _, what := range slices.Sorted(maps.Keys(s)) {
+		sorted := slices.Sorted(slices.Values(s[what]))
+		t.Logf("%s: median %.4g of %.4g", what, sorted[len(sorted)/2], s[what])
+	}
+}
+
+// comparison runs programs in turn on the same two hosts.
+type comparison struct {
+	*rental
+	figures samples
+	hashes  map[string]string // of each program's run without a failure
+	jobs    int
+}
+
+func TestBesidePyTorch(t *testing.T) {
 	skipWithoutPython(t)
-	r := newRental(t)
+	c := comparison{rental: newRental(t), figures: samples{}, hashes: map[string]string{}}
 	for core, name := range names("h1,h2") {
-		h := r.hosts[name]
+		h := c.hosts[name]
 		h.cores = fmt.Sprint(core)
-		r.hosts[name] = h
+		c.hosts[name] = h
 	}
-	r.switchOn("h1", "h2")
-	r.list("h1", "h2")
+	c.switchOn("h1", "h2")
+	c.list("h1", "h2")
 
-	programs := []struct {
-		name  string
-		start func(name string) contender
-	}{
-		{"carillon", r.startCarillon},
-		{"ddp-float32", func(name string) contender { return r.startDDP(name, "float32") }},
-		{"ddp-fp16", func(name string) contender { return r.startDDP(name, "fp16") }},
+	// The first program also writes the job for its peers. The variants recover as the first two do.
+	programs := []program{
+		{"carillon-q8", func(job string) contender { return c.startCarillon(job, "q8") }},
+		{"ddp-float32", func(job string) contender { return c.startDDP(job, "float32") }},
+		{"torchft", c.startTorchft},
+	}
+	variants := []program{
+		{"carillon-q32", func(job string) contender { return c.startCarillon(job, "q32") }},
+		{"ddp-fp16", func(job string) contender { return c.startDDP(job, "fp16") }},
 	}
 
-	undisturbed := map[string]string{}
-	for i, l := range []link{{}, wan} {
-		r.setLinks("h1", "h2", l)
-		for _, p := range programs {
-			name := p.name + "-" + []string{"unlimited", "wan"}[i]
-			contender := p.start(name)
-			steps := r.observe(contender, func() {})
-			result := contender.result()
-			undisturbed[p.name] = result.Hash
-
-			first, last := steps[warmupSteps-1], steps[benchSteps-2] // The last step includes the evaluation.
-			count := float64(last.Step - first.Step)
-			t.Logf("%s: %.2f s and %.2f MB a step; validation loss %.3f",
-				name, last.at.Sub(first.at).Seconds()/count, float64(last.sent-first.sent)/1e6/count, result.Loss)
+	defer c.figures.report(t)
+	for range max(*repetitions, 1) {
+		for _, p := range slices.Concat(programs, variants) {
+			c.measureSteps(p, "unlimited", link{})
+			c.measureSteps(p, "wan", wan)
 		}
-	}
-	r.setLinks("h1", "h2", link{})
 
-	// h1 also has Carillon's coordinator, and torchrun's rendezvous.
-	for _, fault := range []struct{ host, kind string }{{"h2", "killed"}, {"h2", "silent"}, {"h1", "killed"}} {
-		for _, p := range programs[:2] {
-			name := p.name + "-" + fault.host + "-" + fault.kind
-			contender := p.start(name)
-			steps := r.observe(contender, func() {
-				r.connect(fault.host, link{cut: fault.kind == "silent"})
-				r.killAll(fault.host)
-				if survivor := r.running["ddp-h2"]; fault.host == "h1" && survivor.alive() {
-					r.job = survivor
-				}
-			})
-
-			if next := slices.IndexFunc(steps, func(o observation) bool { return o.Nodes == 1 }); next >= 0 {
-				isSame := contender.result().Hash == undisturbed[p.name]
-				t.Logf("%s: the next step after %.1f s; %d steps lost; same hash: %t", name,
-					steps[next].at.Sub(steps[faultStep-1].at).Seconds(), len(steps)-benchSteps, isSame)
-			} else {
-				t.Logf("%s: the job has ended after step %d: %s", name, steps[len(steps)-1].Step, lastLines(r.job.text(), 1))
+		for _, failure := range []hostFailure{{"h2", "killed"}, {"h2", "silent"}, {"h1", "killed"}} {
+			for _, p := range programs {
+				c.measureRecovery(p, failure)
 			}
-			r.switchOn(fault.host)
 		}
 	}
+}
+
+func (c *comparison) start(p program, l link) contender {
+	c.jobs++
+	c.setLinks("h1", "h2", l)
+	return p.start(fmt.Sprint(p.name, "-", c.jobs))
+}
+
+func (c *comparison) measureSteps(p program, linkName string, l link) {
+	job := c.start(p, l)
+	steps := c.observe(job, func() {})
+	result := job.result()
+	c.hashes[p.name] = result.Hash
+
+	first, last := steps[warmupSteps-1], steps[benchSteps-2] // The last step includes the evaluation.
+	count := float64(last.Step - first.Step)
+	step := last.at.Sub(first.at).Seconds() / count
+
+	name := p.name + ", " + linkName
+	c.t.Logf("%s: %.2f s a step; validation loss %.4f", name, step, result.Loss)
+	c.figures.add(name, "seconds of a step", step)
+	c.figures.add(name, "MB sent in a step", float64(last.sent-first.sent)/1e6/count)
+	c.figures.add(name, "validation loss", result.Loss)
+}
+
+func (c *comparison) measureRecovery(p program, failure hostFailure) {
+	job := c.start(p, link{})
+	steps := c.observe(job, func() {
+		c.connect(failure.host, link{cut: failure.kind == "silent"})
+		c.killAll(failure.host)
+	})
+	defer c.switchOn(failure.host)
+
+	name := p.name + ", " + failure.host + " " + failure.kind
+	next := slices.IndexFunc(steps, func(o observation) bool { return o.Nodes == 1 })
+	if next < 0 {
+		c.t.Logf("%s: the job has ended after step %d", name, steps[len(steps)-1].Step)
+		return
+	}
+
+	pause := steps[next].at.Sub(steps[faultStep-1].at).Seconds()
+	c.t.Logf("%s: the next step after %.1f s; same hash: %t", name, pause, job.result().Hash == c.hashes[p.name])
+	c.figures.add(name, "seconds until the next step has ended", pause)
+	c.figures.add(name, "steps lost", float64(len(steps)-benchSteps))
 }
 
 // observe follows a job to its end, and calls fault once, after faultStep.
@@ -127,7 +180,7 @@ func (r *rental) observe(job contender, fault func()) (steps []observation) {
 
 	var last position
 	testtool.Poll(r.t, pollInterval, 15*time.Minute, "the job's end", func() bool {
-		hasEnded := r.job.ended(0)
+		hasEnded := job.hasEnded()
 		if now := job.progress(); now != last && now.Step > 0 {
 			last = now
 			steps = append(steps, observation{position: now, at: time.Now(), sent: h1.net.bytesSent(h2, h1)})
@@ -144,12 +197,13 @@ func (r *rental) observe(job contender, fault func()) (steps []observation) {
 	return steps
 }
 
-// startCarillon launches SmolLM2's default LoRA job, shortened to benchSteps. Its result also writes the job for DDP.
-func (r *rental) startCarillon(name string) contender {
+// startCarillon launches SmolLM2's default LoRA job, shortened to benchSteps. Its result also writes the job for PyTorch.
+func (r *rental) startCarillon(name, compression string) contender {
 	began := time.Now()
 	r.recipe = []string{
 		"recipes/data/chats.jsonl", "--base", "HuggingFaceTB/SmolLM2-135M-Instruct", "--json", "--name", name, "--out", r.path(name),
 		"--answers=0", "--set=watch=none", fmt.Sprint("--set=eval_steps=", benchSteps), fmt.Sprint("--set=save_steps=", saveSteps),
+		"--set=compression=" + compression,
 	}
 	r.launch(benchSteps)
 
@@ -173,23 +227,48 @@ func (r *rental) startCarillon(name string) contender {
 		all := r.metrics(res)
 		return outcome{Loss: *all[len(all)-1].EvalLoss, Hash: res.AdapterSHA256}
 	}
-	return contender{progress: progress, result: result}
+	return contender{progress: progress, hasEnded: func() bool { return r.job.ended(0) }, result: result}
 }
 
 // startDDP runs the same batches under torchrun. With its default timeouts, a lost machine would cost it 45 s, and a silent one
 // half an hour. A shared TCPStore can give restarted workers stale addresses.
 func (r *rental) startDDP(name, gradients string) contender {
-	env := []string{"OMP_NUM_THREADS=1", "GLOO_SOCKET_IFNAME=eth0", "HF_HUB_OFFLINE=1", "TORCH_DISABLE_SHARE_RDZV_TCP_STORE=1"}
-
-	for _, machine := range []string{"h1", "h2"} {
-		h := r.hosts[machine]
-		r.running["ddp-"+machine] = h.run(r.t, name+"-"+machine, env, nil, *python, "-B", "-m", "torch.distributed.run",
-			"--nnodes=1:2", "--max-restarts=3", "--local-addr="+h.ip,
-			"--rdzv-backend=c10d", "--rdzv-id="+name, "--rdzv-endpoint="+r.hosts["h1"].ip,
+	return r.startTorchrun(name, gradients, func(machine string) []string {
+		return []string{
+			"--nnodes=1:2", "--max-restarts=3", "--rdzv-endpoint=" + r.hosts["h1"].ip,
 			fmt.Sprintf("--rdzv-conf=is_host=%t,last_call_timeout=3,keep_alive_interval=1,keep_alive_max_attempt=3", machine == "h1"),
-			"test/bench/ddp.py", r.path("job.json"), r.path(name), gradients)
+		}
+	})
+}
+
+// lighthousePort is the default port of torchft's coordinator.
+const lighthousePort = "29510"
+
+// startTorchft runs the same batches with a replica group on each host, and the lighthouse's default timeouts.
+func (r *rental) startTorchft(name string) contender {
+	program := filepath.Join(filepath.Dir(*python), "torchft_lighthouse")
+	r.running["lighthouse"] = r.hosts["h1"].run(r.t, name+"-lighthouse", nil, nil, program, "--min_replicas=1",
+		"--bind=0.0.0.0:"+lighthousePort)
+
+	return r.startTorchrun(name, "torchft", func(machine string) []string {
+		return []string{"--nnodes=1", "--rdzv-endpoint=" + r.hosts[machine].ip, "--rdzv-conf=is_host=true"}
+	})
+}
+
+// startTorchrun runs test/bench/ddp.py on both hosts. rendezvous gives a host's flags for torchrun.
+func (r *rental) startTorchrun(name, kind string, rendezvous func(machine string) []string) contender {
+	env := []string{
+		"OMP_NUM_THREADS=1", "GLOO_SOCKET_IFNAME=eth0", "HF_HUB_OFFLINE=1", "TORCH_DISABLE_SHARE_RDZV_TCP_STORE=1",
+		"TORCHFT_LIGHTHOUSE=http://" + net.JoinHostPort(r.hosts["h1"].ip, lighthousePort),
 	}
-	r.job = r.running["ddp-h1"]
+
+	var agents []*process
+	for _, machine := range names("h1,h2") {
+		h := r.hosts[machine]
+		torchrun := []string{*python, "-Bm", "torch.distributed.run", "--local-addr=" + h.ip, "--rdzv-backend=c10d", "--rdzv-id=" + name}
+		script := []string{"test/bench/ddp.py", r.path("job.json"), r.path(name), kind}
+		agents = append(agents, h.run(r.t, name+"-"+machine, env, nil, slices.Concat(torchrun, rendezvous(machine), script)...))
+	}
 
 	read := func(file string, v any) error {
 		text, err := os.ReadFile(r.path(name, file))
@@ -203,14 +282,17 @@ func (r *rental) startDDP(name, gradients string) contender {
 		_ = read("progress.json", &p) // The file is missing before the first step.
 		return p
 	}
+	hasEnded := func() bool { return !slices.ContainsFunc(agents, (*process).alive) }
 	result := func() (o outcome) {
-		r.running["ddp-h2"].kill()
+		if lighthouse := r.running["lighthouse"]; lighthouse != nil {
+			lighthouse.kill()
+		}
 		if err := read("result.json", &o); err != nil {
 			r.t.Fatal(err)
 		}
 		return o
 	}
-	return contender{progress: progress, result: result}
+	return contender{progress: progress, hasEnded: hasEnded, result: result}
 }
 
 // The model is tiny, so that the round trips decide, and not the eight nodes' share of the processor.

@@ -12,7 +12,7 @@ import (
 	"carillon/cluster/api"
 )
 
-var repetitions = flag.Int("repeat", 0, "measure so many times how long a cluster needs to recover (make bench SUITE=recovery)")
+var repetitions = flag.Int("repeat", 0, "repeat a measurement so many times (make bench SUITE=recovery or SUITE=cluster)")
 
 // TestRecovery measures how long a cluster needs to recover from a SIGKILL, for make bench SUITE=recovery.
 func TestRecovery(t *testing.T) {
