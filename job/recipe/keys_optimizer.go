@@ -231,7 +231,7 @@ func chooseLearningRate(r *resolver) (any, string) {
 
 // batchRateFactor returns the factor by which a large batch raises the learning rate. Adam's rate scales with the square root of
 // the batch size (Malladi et al., 2022, https://arxiv.org/abs/2205.10287). That rule fails for very large batches, so the factor
-// ends at 2 (docs/results.md#default-hyperparameters).
+// ends at 2 (test/quality/DEFAULTS.md).
 func batchRateFactor(s job.Spec) float64 {
 	if s.IsFitted() {
 		return 1

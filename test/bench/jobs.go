@@ -45,7 +45,7 @@ const (
 	granite = "ibm-granite/granite-3.1-1b-a400m-instruct"
 )
 
-// mails holds the arguments of the README's first "carillon train" command.
+// mails holds the arguments of the email classifier of docs/start/first-model.md.
 var mails = []string{"recipes/data/mails.csv", "--base", miniLM}
 
 func (j *jobs) stepRows() (rows []jobRow) {

@@ -60,7 +60,7 @@ func overheadSection(ctx context.Context, r *report, quick bool, gradient float6
 	r.printf("parameters, q8, %d lanes. Each node is a process, and all its threads count. Medians over %d windows of %d steps.\n",
 		overheadLanes, windows, overheadWindow)
 
-	rows := [][]string{{"nodes", "CPU ms per step and node", "ms per step", "relative to the gradient above"}}
+	rows := [][]string{{"nodes", "CPU ms per node per step", "ms per step", "relative to the gradient above"}}
 	for _, n := range []int{1, 2, 3} {
 		cpu, wall, err := measureOverhead(ctx, n, windows)
 		if err != nil {
