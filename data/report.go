@@ -260,7 +260,7 @@ func (r Report) rowsLine() string {
 		parts = append(parts, plural(r.Train, "pack")+" of "+plural(r.Examples, "example"))
 	}
 	if fill, known := r.Fill(); known {
-		parts = append(parts, fmt.Sprintf("%.1f %% of the computed tokens are text, the rest is padding", 100*fill))
+		parts = append(parts, fmt.Sprintf("%.1f %% of the tokens in a batch are padding", 100*(1-fill)))
 	}
 	return strings.Join(parts, "; ")
 }

@@ -45,11 +45,11 @@ labels      bad 46 (92.0 %), good 4 (8.0 %)
 too long    0 examples dropped, 12 truncated to sequence_len 32; the longest had 44 tokens
 duplicates  4 examples equal to an earlier one, kept
 overlap     1 training example also in the validation set, kept
-rows        25.0 % of the computed tokens are text, the rest is padding
+rows        75.0 % of the tokens in a batch are padding
 warning: only 50 examples; method lora should have 100 or more: watch the validation loss
 warning: class "bad" has more than ten times the examples of "good": consider balance: weights or sampling
 warning: 20.0 % of the examples are longer than sequence_len 32, and are truncated: raise it, or set excess_length_strategy
-warning: more than half of the computed tokens are padding: consider length_buckets`
+warning: more than half of the tokens in a batch are padding: consider length_buckets`
 	if got := withWarnings(r); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
@@ -91,7 +91,7 @@ func TestReportOfTexts(t *testing.T) {
 	want := `training    5 examples, 15 tokens, 60.0 % of them with loss; lengths: median 3, 95 % up to 4, longest 4
 validation  none
 unusable    2 examples dropped; the first: x:1: why
-rows        2 packs of 5 examples; 93.8 % of the computed tokens are text, the rest is padding
+rows        2 packs of 5 examples; 6.2 % of the tokens in a batch are padding
 warning: only 5 examples; method full should have 1000 or more, and ` +
 		`there is no validation set, so you will not notice overfitting: set val_set_size or test_datasets
 warning: 1 completion without text: the model learns to give empty answers

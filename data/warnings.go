@@ -55,7 +55,7 @@ func (r Report) Warnings() []string {
 		percent(otherwiseRemoved, all+otherwiseRemoved))
 
 	fill, known := r.Fill()
-	warn(known && fill < 0.5, "more than half of the computed tokens are padding: %s", r.lessPadding())
+	warn(known && fill < 0.5, "more than half of the tokens in a batch are padding: %s", r.lessPadding())
 	return out
 }
 

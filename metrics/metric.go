@@ -61,7 +61,7 @@ var all = []Metric{
 	unbounded(MeanReward),
 	unbounded(MeanLength),
 	{Key: ExactMatch, Name: "exact match", OfAnswers: true, isFraction: true},
-	{Key: TokenF1, Name: "F1 of words", OfAnswers: true, isFraction: true, hasPartialCredit: true},
+	{Key: TokenF1, Name: "token F1", OfAnswers: true, isFraction: true, hasPartialCredit: true},
 	{Key: Rouge1, Name: "ROUGE-1", OfAnswers: true, isFraction: true, hasPartialCredit: true},
 	{Key: Rouge2, Name: "ROUGE-2", OfAnswers: true, isFraction: true, hasPartialCredit: true},
 	{Key: RougeL, Name: "ROUGE-L", OfAnswers: true, isFraction: true, hasPartialCredit: true},

@@ -6,6 +6,8 @@ import (
 	"math"
 	"reflect"
 	"slices"
+
+	"github.com/dustin/go-humanize/english"
 )
 
 // BaselineKind identifies a baseline: a way to get answers without fine-tuning.
@@ -126,7 +128,8 @@ func (c Comparison) Reason() string {
 	case c.LacksPrefix:
 		return "the base model got none of its task prefixes: set source_prefix"
 	case c.Groups < MinGroups:
-		return fmt.Sprintf("the two differ on only %d independent examples, and a significance test needs %d", c.Groups, MinGroups)
+		examples := english.Plural(c.Groups, "independent example", "")
+		return fmt.Sprintf("the two differ on only %s, and a significance test needs %d", examples, MinGroups)
 	}
 	return "a difference above " + Named(c.Metric).Format(c.Margin) + " is significant"
 }

@@ -50,7 +50,7 @@ func (t Traffic) String() string {
 	if t.Bytes == 0 {
 		return "nothing, with one node"
 	}
-	return fmt.Sprintf("up to %s per step and node, %s for %d nodes",
+	return fmt.Sprintf("up to %s per node per step, %s for %d nodes",
 		humanize.Bytes(uint64(t.Bytes)), humanize.Bytes(uint64(t.Bytes*float64(t.Nodes))), t.Nodes)
 }
 

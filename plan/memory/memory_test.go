@@ -211,7 +211,7 @@ func TestReadingIsPrintedIfItIsThePeak(t *testing.T) {
 func TestTableHasALineForEachItem(t *testing.T) {
 	p := plan(100).Predict()
 	lines := strings.Split(strings.TrimSpace(p.Table()), "\n")
-	if len(lines) != 1+len(p.Node)+2 || !strings.HasSuffix(lines[0], "two lost") {
+	if len(lines) != 1+len(p.Node)+2 || !strings.HasSuffix(lines[0], "if 2 nodes fail") {
 		t.Errorf("table:\n%s", p.Table())
 	}
 
@@ -219,11 +219,11 @@ func TestTableHasALineForEachItem(t *testing.T) {
 	j.Nodes = 1
 	j.Kind = backend.CUDA
 	p = j.Predict()
-	if table := p.Table(); strings.Contains(table, "two lost") ||
+	if table := p.Table(); strings.Contains(table, "nodes fail") ||
 		!regexp.MustCompile(`host +device\n(.*\n)*trained weights +105 MB +105 MB\n`).MatchString(table) {
 		t.Errorf("table of one node with a device:\n%s", table)
 	}
-	if line := p.String(); strings.Contains(line, "lost") || !strings.Contains(line, "on the device 248 MB") {
+	if line := p.String(); strings.Contains(line, "fail") || !strings.Contains(line, "248 MB on its device") {
 		t.Errorf("line: %s", line)
 	}
 }

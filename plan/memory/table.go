@@ -23,7 +23,7 @@ func (p Prediction) String() string {
 		line += fmt.Sprintf(" for %d nodes, %s each", p.Nodes, formatBytes(p.nodeHostBytes(p.Node)))
 	}
 	if p.NodesLeft < p.Nodes {
-		line += fmt.Sprintf("; with two lost, %s each", formatBytes(p.nodeHostBytes(p.Lost)))
+		line += fmt.Sprintf("; %s each if two nodes fail", formatBytes(p.nodeHostBytes(p.Lost)))
 	}
 	if p.SeparateDevice {
 		line += "; " + p.deviceLine()
@@ -39,7 +39,7 @@ func (p Prediction) whileReading() (bytes int64, isPeak bool) {
 }
 
 func (p Prediction) deviceLine() string {
-	wanted := "on the device " + formatBytes(p.Node.Device()) + " for a node"
+	wanted := "a node needs " + formatBytes(p.Node.Device()) + " on its device"
 	switch {
 	case p.DeviceMemory == 0:
 		return wanted + "; the device's memory is unknown and not checked"
@@ -64,8 +64,8 @@ func (p Prediction) columns() []column {
 	all, lost := p.Host()
 	both := func(i Item) int64 { return i.Host + i.Device }
 	columns := []column{
-		{title: "now", items: p.Node, bytes: both, together: formatBytes(all)},
-		{title: "two lost", items: p.Lost, bytes: both, together: formatBytes(lost)},
+		{title: "normally", items: p.Node, bytes: both, together: formatBytes(all)},
+		{title: "if 2 nodes fail", items: p.Lost, bytes: both, together: formatBytes(lost)},
 	}
 
 	if p.SeparateDevice {
@@ -74,12 +74,12 @@ func (p Prediction) columns() []column {
 		columns = []column{
 			{title: "host", items: p.Node, bytes: host, together: formatBytes(all)},
 			{title: "device", items: p.Node, bytes: device},
-			{title: "two lost: host", items: p.Lost, bytes: host, together: formatBytes(lost)},
+			{title: "if 2 nodes fail: host", items: p.Lost, bytes: host, together: formatBytes(lost)},
 			{title: "device", items: p.Lost, bytes: device},
 		}
 	}
 
-	// Drop the "two lost" columns if the job has no node to spare.
+	// Drop the columns for failures if the job has no node to spare.
 	if p.NodesLeft == p.Nodes {
 		return columns[:len(columns)/2]
 	}
@@ -93,7 +93,7 @@ func (p Prediction) Table() string {
 		lines = append(lines, p.row(item.Name, func(c column) string { return formatBytes(c.bytes(c.items[i])) }))
 	}
 
-	lines = append(lines, p.row("a node", column.sum))
+	lines = append(lines, p.row("total", column.sum))
 	if p.Coordinators > 0 {
 		processes := english.Plural(p.Nodes, "node", "") + ", " + english.Plural(p.Coordinators, "coordinator", "")
 		lines = append(lines, p.row(processes, func(c column) string { return c.together }))
@@ -106,7 +106,7 @@ func (p Prediction) Table() string {
 		lines = append(lines, "with offloading, the job needs at least "+formatBytes(p.DeviceLeast)+" of device memory")
 	}
 	if p.Offloaded() > 0 {
-		lines = append(lines, "the device has "+formatBytes(p.DeviceMemory)+"; the rest of its column is offloaded")
+		lines = append(lines, "the device has "+formatBytes(p.DeviceMemory)+"; the rest is offloaded to the host")
 	}
 	return strings.Join(lines, "\n")
 }

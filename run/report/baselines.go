@@ -33,7 +33,7 @@ func comparisonLines(s metrics.Scores) []string {
 	// No linear baselines were fitted. Mention that only if the model beats all other baselines, because the missing ones
 	// might have beaten it.
 	if s.Task.LabelsTexts() && s.Strongest().Standing == metrics.Better {
-		return []string{"the verdict leaves out TF-IDF and the frozen embeddings: only a single run's validation set is scored with them"}
+		return []string{"TF-IDF and the frozen embeddings were not compared: they are scored only on the validation set of a single run"}
 	}
 	return nil
 }

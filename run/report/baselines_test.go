@@ -52,7 +52,7 @@ func TestRemarksSayWhatTheBaselinesLack(t *testing.T) {
 	frozen := metrics.Comparison{Kind: metrics.Frozen, Metric: metrics.MicroF1, FittedTo: 200}
 
 	for want, comparisons := range map[string][]metrics.Comparison{
-		"the verdict leaves out TF-IDF":       {constant},
+		"embeddings were not compared":        {constant},
 		"TF-IDF cannot be saved":              {words, constant},
 		"and fitted to 200 training examples": {words, frozen},
 	} {

@@ -87,7 +87,7 @@ func (r *Report) findingsSection() report.Section {
 	case r.Tests == 0:
 		s.Text = []string{"Nothing could be tested: the subgroups are too small."}
 	case len(r.Findings) == 0:
-		s.Text = []string{"No finding: chance can explain the differences between the subgroups' errors, and no gap is clearly amplified."}
+		s.Text = []string{"No finding: the subgroups' errors do not differ significantly, and no gap is clearly amplified."}
 	}
 
 	if small := r.tooSmall(); small != nil {

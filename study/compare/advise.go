@@ -43,7 +43,7 @@ func (t Table) advise() Advice {
 	slices.SortStableFunc(unbeaten, t.bestFirst)
 	if i := slices.IndexFunc(unbeaten, func(b Row) bool { return b.Saved != "" }); i >= 0 {
 		b := unbeaten[i]
-		reason := fmt.Sprintf("Take %s: no trained method beats its %s of %.4f by more than chance (the best, %s, has %.4f). "+
+		reason := fmt.Sprintf("Take %s: no trained method is significantly better than its %s of %.4f (the best, %s, has %.4f). "+
 			"More data, more steps or another learning rate may change that.",
 			b.Method, t.Metric, b.Quality, best.Method, best.Quality)
 		return Advice{Method: b.Method, Reason: reason + t.unfinished(), Saved: b.Saved}
@@ -131,7 +131,7 @@ func prefer(rows []Row, wanted func(Row) bool) []Row {
 // drawbacks describes the disadvantages of a choice.
 func (t Table) drawbacks(choice Row) (text string) {
 	if forgotten := valueOrZero(choice.Forgetting); forgotten > muchForgotten {
-		text += fmt.Sprintf(" It forgets: its loss on the watched text has grown by %.2f.", forgotten)
+		text += fmt.Sprintf(" It shows forgetting: its loss on the watch dataset has grown by %.2f.", forgotten)
 	}
 	if !t.Generates || choice.Merges {
 		return text
@@ -172,7 +172,7 @@ func (t Table) uncertainLead(best Row) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" The lead of %s over %s is large, but could be chance on %d validation examples.",
+	return fmt.Sprintf(" The lead of %s over %s is large, but not significant on %d validation examples.",
 		best.Method, english.WordSeries(names, "and"), t.Examples)
 }
 

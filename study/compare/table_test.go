@@ -40,7 +40,7 @@ func TestAdvise(t *testing.T) {
 		{"the smaller file of equals in time", []Row{baseline, adapter, lora}, false, "lora", "saves 300 kB"},
 		{
 			"the baseline, if nothing beats it", []Row{with(baseline, func(r *Row) { r.Quality = 0.9 }), full, lora}, false, "base",
-			"no trained method beats",
+			"no trained method is significantly better",
 		},
 		{
 			"a baseline that is saved nowhere is no advice", []Row{{Method: "bag of words", Baseline: true, Quality: 0.9}, full}, false,
@@ -49,7 +49,7 @@ func TestAdvise(t *testing.T) {
 		{
 			"a saved baseline behind one that is not",
 			[]Row{{Method: "base, 4 shots", Baseline: true, Quality: 0.95}, with(baseline, func(r *Row) { r.Quality = 0.9 }), full}, false,
-			"base", "no trained method beats",
+			"base", "no trained method is significantly better",
 		},
 		{
 			"methods that were not finished are named", []Row{baseline, full, with(lora, func(r *Row) { r.Unfinished = true })}, false,
@@ -130,7 +130,7 @@ func TestFewExamplesDoNotExcuseALargeDeficit(t *testing.T) {
 		table.Rows[i].Low, table.Rows[i].High = metrics.Interval(r.Quality, table.Examples)
 	}
 
-	want := `^Take lora: .* is the best\. .* over bag of words and feature is large, but could be chance on 30 validation examples`
+	want := `^Take lora: .* is the best\. .* over bag of words and feature is large, but not significant on 30 validation examples`
 	if got := table.advise().Reason; !regexp.MustCompile(want).MatchString(got) {
 		t.Errorf("%s\nwant %s", got, want)
 	}

@@ -76,7 +76,7 @@ func (c *LearningCurve) judge(hasFolds bool) string {
 		minGain *= math.Abs(last.Score.Value)
 	}
 
-	fact := fmt.Sprintf("from %d to %d examples the %s went from %s to %s, and chance alone may give a difference of %s",
+	fact := fmt.Sprintf("from %d to %d examples the %s went from %s to %s, and a difference above %s is significant",
 		half.Examples, last.Examples, m.Name, m.Format(half.Score.Value), m.Format(last.Score.Value), m.Format(margin))
 	switch {
 	case gain > margin:

@@ -88,7 +88,7 @@ func printStatus(w io.Writer, s jobStatus) {
 	if m := s.Metrics; m != nil {
 		fmt.Fprintf(w, "%s\t%s\n", m.LossName(), formatLosses(*m))
 		if s.Record != nil {
-			fmt.Fprintf(w, "speed\t%.0f %s/s, %s sent per step and node\n", m.TokensPerSecond, s.Record.Unit(), humanize.Bytes(m.BytesSent))
+			fmt.Fprintf(w, "speed\t%.0f %s/s, %s sent per node per step\n", m.TokensPerSecond, s.Record.Unit(), humanize.Bytes(m.BytesSent))
 		}
 	}
 

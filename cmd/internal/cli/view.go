@@ -216,7 +216,7 @@ func (v *view) statusLine(s run.Status, now time.Time) string {
 		line += fmt.Sprintf("  %.0f %s/s", m.TokensPerSecond, s.Unit)
 	}
 	if len(s.Members) > 1 {
-		line += fmt.Sprintf("  %s, %s sent per step and node", strings.Join(s.Members, " "), humanize.Bytes(m.BytesSent))
+		line += fmt.Sprintf("  %s, %s sent per node per step", strings.Join(s.Members, " "), humanize.Bytes(m.BytesSent))
 	}
 	return line
 }
