@@ -70,10 +70,10 @@ func (p *Plan) noteSystemMessage(ctx context.Context, start string) error {
 
 	switch system := p.Spec.Input.System; {
 	case system != found.ForInference():
-		p.notes = append(p.notes, fmt.Sprintf("conversations without a system message get that of %s: %.60q", start, system))
+		p.notes = append(p.notes, fmt.Sprintf("the default system message is %.60q, as in %s", system, start))
 	case system != "":
-		p.notes = append(p.notes, fmt.Sprintf("at inference, a prompt without a system message gets that of %d of the %d records: %.60q",
-			found.Count, found.Prompts, system))
+		p.notes = append(p.notes, fmt.Sprintf("the default system message at inference is %.60q, as in %d of the %d records",
+			system, found.Count, found.Prompts))
 	case 0 < found.WithSystem && found.WithSystem < found.Prompts:
 		p.notes = append(p.notes, fmt.Sprintf("inference adds no system message, because %d of the %d records have none; %s",
 			found.Prompts-found.WithSystem, found.Prompts, advice))

@@ -281,7 +281,7 @@ func chooseBatchSize(r *resolver) (any, string) {
 		return size, ""
 	}
 
-	reason := fmt.Sprintf("it suits this much data; %d in each lane", s.MicroBatchSize)
+	reason := fmt.Sprintf("chosen for the size of the dataset; %d in each lane", s.MicroBatchSize)
 	if ideal := r.batchSizeForData(); size != ideal {
 		reason = fmt.Sprintf("%d lanes of %d: the nearest to the %d that suit this much data", s.Lanes, s.MicroBatchSize, ideal)
 	}

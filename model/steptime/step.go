@@ -63,10 +63,10 @@ const (
 	Computing  = "the devices"
 	Copies     = "copies to and from the devices"
 	PeerCopies = "copies between the devices"
-	Link       = "the link"
-	Sending    = "the cores that send"
-	Summing    = "sums on the host's cores"
-	Updating   = "the update on the host"
+	Link       = "the network"
+	Sending    = "network I/O on the host"
+	Summing    = "gradient sums on the host"
+	Updating   = "the optimizer on the host"
 )
 
 // Phase is the forward or the backward part of a step. Its resources work partly in parallel, so their seconds need not

@@ -90,9 +90,9 @@ func (e Estimate) busyText() string {
 func (e Estimate) jobText() string {
 	text := english.Plural(int(e.Steps), "step", "") + " in " + seconds(3600*e.Hours())
 	if e.Machines.Price > 0 {
-		text += fmt.Sprintf(", which cost %.2f", e.Cost())
+		text += fmt.Sprintf(", at a cost of %.2f", e.Cost())
 	}
-	return text + ", with " + english.Plural(e.Saves, "checkpoint", "") + " but without startup, evaluations and lost machines"
+	return text + "; this includes " + english.Plural(e.Saves, "checkpoint", "") + ", but no startup, evaluations or lost machines"
 }
 
 // seconds formats a time with two or three digits.

@@ -216,10 +216,15 @@ func TestTableHasALineForEachItem(t *testing.T) {
 	}
 
 	j := plan(100)
+	j.Nodes = 2
+	if table := j.Predict().Table(); !strings.Contains(table, "if 1 node fails\n") {
+		t.Errorf("table of two nodes:\n%s", table)
+	}
+
 	j.Nodes = 1
 	j.Kind = backend.CUDA
 	p = j.Predict()
-	if table := p.Table(); strings.Contains(table, "nodes fail") ||
+	if table := p.Table(); strings.Contains(table, "fail") ||
 		!regexp.MustCompile(`host +device\n(.*\n)*trained weights +105 MB +105 MB\n`).MatchString(table) {
 		t.Errorf("table of one node with a device:\n%s", table)
 	}

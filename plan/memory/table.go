@@ -23,12 +23,17 @@ func (p Prediction) String() string {
 		line += fmt.Sprintf(" for %d nodes, %s each", p.Nodes, formatBytes(p.nodeHostBytes(p.Node)))
 	}
 	if p.NodesLeft < p.Nodes {
-		line += fmt.Sprintf("; %s each if two nodes fail", formatBytes(p.nodeHostBytes(p.Lost)))
+		line += fmt.Sprintf("; %s each %s", formatBytes(p.nodeHostBytes(p.Lost)), p.ifNodesFail())
 	}
 	if p.SeparateDevice {
 		line += "; " + p.deviceLine()
 	}
 	return line
+}
+
+// ifNodesFail names the case that p.Lost predicts.
+func (p Prediction) ifNodesFail() string {
+	return "if " + english.Plural(p.Nodes-p.NodesLeft, "node fails", "nodes fail")
 }
 
 // whileReading returns the memory of this process while it reads the data, and whether that is more than training needs.
@@ -65,7 +70,7 @@ func (p Prediction) columns() []column {
 	both := func(i Item) int64 { return i.Host + i.Device }
 	columns := []column{
 		{title: "normally", items: p.Node, bytes: both, together: formatBytes(all)},
-		{title: "if 2 nodes fail", items: p.Lost, bytes: both, together: formatBytes(lost)},
+		{title: p.ifNodesFail(), items: p.Lost, bytes: both, together: formatBytes(lost)},
 	}
 
 	if p.SeparateDevice {
@@ -74,7 +79,7 @@ func (p Prediction) columns() []column {
 		columns = []column{
 			{title: "host", items: p.Node, bytes: host, together: formatBytes(all)},
 			{title: "device", items: p.Node, bytes: device},
-			{title: "if 2 nodes fail: host", items: p.Lost, bytes: host, together: formatBytes(lost)},
+			{title: p.ifNodesFail() + ": host", items: p.Lost, bytes: host, together: formatBytes(lost)},
 			{title: "device", items: p.Lost, bytes: device},
 		}
 	}

@@ -216,7 +216,10 @@ func (v *view) statusLine(s run.Status, now time.Time) string {
 		line += fmt.Sprintf("  %.0f %s/s", m.TokensPerSecond, s.Unit)
 	}
 	if len(s.Members) > 1 {
-		line += fmt.Sprintf("  %s, %s sent per node per step", strings.Join(s.Members, " "), humanize.Bytes(m.BytesSent))
+		line += "  " + strings.Join(s.Members, " ")
+		if m.BytesSent > 0 { // The last step may be from before the second node has joined.
+			line += fmt.Sprintf(", %s sent per node per step", humanize.Bytes(m.BytesSent))
+		}
 	}
 	return line
 }
