@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -24,9 +25,12 @@ import (
 	"carillon/shard"
 )
 
-var update = flag.Bool("update", false, "write the table in "+defaultJobsPage)
+var update = flag.Bool("update", false, "write the computed tables of the docs")
 
-const defaultJobsPage = "../../docs/start/gpu.md"
+const (
+	defaultJobsPage = "../../docs/start/gpu.md"
+	largeJobsPage   = "../../docs/guides/large-job.md"
+)
 
 // workload is a model's config.json with a dataset. The lengths of the texts are log-normal, and each byte is a token.
 type workload struct {
@@ -125,18 +129,70 @@ func TestTheTableOfDefaultJobs(t *testing.T) {
 		}
 	}
 
-	page, err := os.ReadFile(defaultJobsPage)
+	checkTable(t, defaultJobsPage, defaultJobsHead, table)
+}
+
+const largeJobsHead = `| Job | Machines | Host memory | GPU memory | Sent per step | Step | Busy | Checkpoint | Notice needed |
+|---|---|---|---|---|---|---|---|---|
+`
+
+func TestTheTableOfLargeJobs(t *testing.T) {
+	if !*update {
+		testtool.Long(t)
+	}
+
+	jobs := []struct {
+		workload
+		method   string
+		rows     int
+		machines steptime.Machines
+	}{
+		{llama8B, "lora", 32, machinesOf(t, 4, "L40S", 8)},
+		{llama70B, "lora", 64, machinesOf(t, 2, "8xH100", 96)},
+		{llama8B, "full", 32, machinesOf(t, 1, "8xH100", 96)},
+		{llama8B, "full", 128, machinesOf(t, 2, "8xH100", 96)},
+	}
+
+	table := largeJobsHead
+	for _, j := range jobs {
+		j.machines.Link = 25e9
+		p := j.plan(t, "method="+j.method, fmt.Sprint("batch_size=", j.rows), "length_buckets=2048", "padding_free=false")
+		e := estimate(t, p, j.machines)
+
+		cells := []string{
+			fmt.Sprintf("%s, %s, batch %d", j.name, j.method, j.rows),
+			fmt.Sprintf("%d with %d %s", j.machines.Count, j.machines.Devices, j.machines.Device.Name),
+			humanize.Bytes(uint64(max(e.Memory.Node.Host(), e.Memory.Lost.Host()))),
+			humanize.Bytes(uint64(e.Memory.Node.Device())),
+			humanize.Bytes(uint64(e.Traffic.Bytes)),
+			seconds(e.Step.Seconds()),
+			fmt.Sprintf("%.0f %%", 100*e.Step.Busy),
+			humanize.Bytes(uint64(e.Save.Bytes)),
+			fmt.Sprintf("%.0f s", math.Ceil(e.Save.Notice)),
+		}
+		table += "| " + strings.Join(cells, " | ") + " |\n"
+	}
+
+	checkTable(t, largeJobsPage, largeJobsHead, table)
+}
+
+// checkTable compares the table of a page that begins with head, or with -update rewrites it.
+func checkTable(t *testing.T, path, head, table string) {
+	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	introduction, _, _ := strings.Cut(string(page), defaultJobsHead)
-	if *update {
-		if err := os.WriteFile(defaultJobsPage, []byte(introduction+table), 0o644); err != nil {
+	shown := regexp.MustCompile(regexp.QuoteMeta(head) + `(\|.*\n)*`).FindString(string(page))
+	switch {
+	case shown == "":
+		t.Errorf("%s has no table that begins with\n%s", path, head)
+	case *update:
+		if err := os.WriteFile(path, []byte(strings.Replace(string(page), shown, table, 1)), 0o644); err != nil {
 			t.Fatal(err)
 		}
-	} else if string(page) != introduction+table {
-		t.Errorf("the table has changed; if you mean that, run go test ./plan/estimate -run DefaultJobs -update\n%s", table)
+	case shown != table:
+		t.Errorf("the table has changed; if you mean that, run go test ./plan/estimate -run TheTableOf -update\n%s", table)
 	}
 }
 
