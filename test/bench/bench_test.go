@@ -2,11 +2,14 @@ package main
 
 import (
 	"io"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"carillon/job"
+	"carillon/job/tasks"
+	"carillon/shard"
 )
 
 func TestParseBenchmark(t *testing.T) {
@@ -94,5 +97,37 @@ func TestSameLoss(t *testing.T) {
 	}
 	if err := sameLoss("prompt", stepReport{Loss: 2.1}, stepReport{Loss: 2}); err != nil {
 		t.Errorf("prompts start from other random values, so their losses may differ: %v", err)
+	}
+}
+
+func TestThePeerGetsTheExamplesOfAPaddingFreeJob(t *testing.T) {
+	var examples []shard.Example
+	for length := 2; length < 6; length++ {
+		tokens := slices.Repeat([]int32{1}, length)
+		examples = append(examples, shard.Example{Tokens: tokens, Labels: tokens})
+	}
+
+	path := filepath.Join(t.TempDir(), "data.shard")
+	if _, err := shard.Build(path, shard.Info{Task: tasks.CausalLM, Vocab: 2}, examples); err != nil {
+		t.Fatal(err)
+	}
+	set, err := shard.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer set.Close()
+
+	var peer trainerJob
+	peer.Spec.Batching = job.Batching{Lanes: 2, MicroBatchSize: 2, LengthBuckets: []int{8}, PaddingFree: true, PackedLengths: []int{16}}
+	peer.Spec.MaxSteps = 1
+	peer.addExamples(set)
+
+	var lengths []int
+	for _, e := range peer.Steps[0] {
+		lengths = append(lengths, len(e.Tokens))
+	}
+	slices.Sort(lengths)
+	if want := []int{2, 3, 4, 5}; !slices.Equal(lengths, want) {
+		t.Errorf("the examples have the lengths %v; want %v", lengths, want)
 	}
 }
