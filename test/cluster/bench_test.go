@@ -233,7 +233,7 @@ func (r *rental) startCarillon(name, compression string) contender {
 // startDDP runs the same batches under torchrun. With its default timeouts, a lost machine would cost it 45 s, and a silent one
 // half an hour. A shared TCPStore can give restarted workers stale addresses.
 func (r *rental) startDDP(name, gradients string) contender {
-	return r.startTorchrun(name, gradients, func(machine string) []string {
+	return r.startTorchrun(name, gradients, "TORCH_DISABLE_SHARE_RDZV_TCP_STORE=1", func(machine string) []string {
 		return []string{
 			"--nnodes=1:2", "--max-restarts=3", "--rdzv-endpoint=" + r.hosts["h1"].ip,
 			fmt.Sprintf("--rdzv-conf=is_host=%t,last_call_timeout=3,keep_alive_interval=1,keep_alive_max_attempt=3", machine == "h1"),
@@ -250,17 +250,15 @@ func (r *rental) startTorchft(name string) contender {
 	r.running["lighthouse"] = r.hosts["h1"].run(r.t, name+"-lighthouse", nil, nil, program, "--min_replicas=1",
 		"--bind=0.0.0.0:"+lighthousePort)
 
-	return r.startTorchrun(name, "torchft", func(machine string) []string {
+	lighthouse := "TORCHFT_LIGHTHOUSE=http://" + net.JoinHostPort(r.hosts["h1"].ip, lighthousePort)
+	return r.startTorchrun(name, "torchft", lighthouse, func(machine string) []string {
 		return []string{"--nnodes=1", "--rdzv-endpoint=" + r.hosts[machine].ip, "--rdzv-conf=is_host=true"}
 	})
 }
 
-// startTorchrun runs test/bench/ddp.py on both hosts. rendezvous gives a host's flags for torchrun.
-func (r *rental) startTorchrun(name, kind string, rendezvous func(machine string) []string) contender {
-	env := []string{
-		"OMP_NUM_THREADS=1", "GLOO_SOCKET_IFNAME=eth0", "HF_HUB_OFFLINE=1", "TORCH_DISABLE_SHARE_RDZV_TCP_STORE=1",
-		"TORCHFT_LIGHTHOUSE=http://" + net.JoinHostPort(r.hosts["h1"].ip, lighthousePort),
-	}
+// startTorchrun runs test/bench/ddp.py on both hosts, with one more environment variable. rendezvous gives a host's flags.
+func (r *rental) startTorchrun(name, kind, variable string, rendezvous func(machine string) []string) contender {
+	env := []string{"OMP_NUM_THREADS=1", "GLOO_SOCKET_IFNAME=eth0", "HF_HUB_OFFLINE=1", variable}
 
 	var agents []*process
 	for _, machine := range names("h1,h2") {
