@@ -67,6 +67,9 @@ func TestPythonTrackersFollowARun(t *testing.T) {
 	want := map[string][][2]float32{"result/perplexity": {{float32(result.Steps), float32(result.Scores.Values["perplexity"])}}}
 	for _, m := range must(result.Curve()) {
 		want["train/loss"] = append(want["train/loss"], [2]float32{float32(m.Step), float32(m.Loss)})
+		if m.Initial != nil {
+			want["eval/loss"] = append(want["eval/loss"], [2]float32{0, float32(*m.Initial.EvalLoss)})
+		}
 		if m.EvalLoss != nil {
 			want["eval/loss"] = append(want["eval/loss"], [2]float32{float32(m.Step), float32(*m.EvalLoss)})
 		}
