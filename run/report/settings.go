@@ -49,7 +49,7 @@ func settings(r run.Record) *Table {
 		if err := json.Unmarshal(set[key], &value); err != nil {
 			value = OneLine(string(set[key]))
 		}
-		t.Rows = append(t.Rows, []string{key, value, "set by you"})
+		t.Rows = append(t.Rows, []string{key, value, "in the recipe"})
 	}
 
 	for _, s := range r.Sources {
