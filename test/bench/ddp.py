@@ -85,11 +85,13 @@ class Worker:
         self.optimizer.step()
         self.schedule.step()
 
-        step = self.schedule.last_epoch
-        if rank == 0 and step % self.spec["save_steps"] == 0:
-            replace(self.out / "checkpoint.pt", lambda path: torch.save(self.state_dict(), path))
         if rank == 0:
-            replace(self.out / "progress.json", lambda path: path.write_text(json.dumps(dict(step=step, nodes=size))))
+            progress = json.dumps(dict(step=self.schedule.last_epoch, nodes=size))
+            replace(self.out / "progress.json", lambda path: path.write_text(progress))
+
+    def save_if_due(self):
+        if self.schedule.last_epoch % self.spec["save_steps"] == 0:
+            replace(self.out / "checkpoint.pt", lambda path: torch.save(self.state_dict(), path))
 
     def write_result(self):
         digest = hashlib.sha256(b"".join(p.detach().numpy().tobytes() for p in self.trainable)).hexdigest()
@@ -108,6 +110,8 @@ def train_with_ddp(worker, in_fp16):
     while not worker.has_finished():
         worker.backward(ddp, rank, size)
         worker.update(rank, size)
+        if rank == 0:
+            worker.save_if_due()
 
     dist.destroy_process_group()
     return rank

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -24,7 +25,7 @@ var python = flag.String("python", "", "compare a cluster with DDP and torchft, 
 const (
 	benchSteps  = 16
 	warmupSteps = 3 // are not timed
-	saveSteps   = 5
+	saveSteps   = 5 // in the runs with a failure
 	faultStep   = 7 // a machine fails after it
 )
 
@@ -41,7 +42,7 @@ func skipWithoutPython(t *testing.T) {
 type contender struct {
 	progress func() position
 	hasEnded func() bool
-	result   func() outcome // also ends the job's processes
+	result   func() outcome
 }
 
 // position is a job's last step, and the number of machines that have run it.
@@ -64,24 +65,21 @@ type observation struct {
 
 // A program is one side of the comparison. Its start gets a new name for each job.
 type program struct {
-	name  string
-	start func(job string) contender
+	name           string
+	start          func(job string) contender
+	isReproducible bool // it promises one hash, whatever fails
 }
 
-// hostFailure is how a host fails. The host h1 also has Carillon's coordinator, torchrun's rendezvous, or torchft's lighthouse.
+// hostFailure is how a host fails.
 type hostFailure struct{ host, kind string }
 
 // samples has the figures of all runs, by what they measure.
 type samples map[string][]float64
 
-func (s samples) add(job, what string, figure float64) {
-	s[job+": "+what] = append(s[job+": "+what], figure)
-}
-
 func (s samples) report(t *testing.T) {
 	for _, what := range slices.Sorted(maps.Keys(s)) {
 		sorted := slices.Sorted(slices.Values(s[what]))
-		t.Logf("%s: median %.4g of %.4g", what, sorted[len(sorted)/2], s[what])
+		t.Logf("%s: median %.5g of %.5g", what, sorted[len(sorted)/2], s[what])
 	}
 }
 
@@ -89,8 +87,10 @@ func (s samples) report(t *testing.T) {
 type comparison struct {
 	*rental
 	figures samples
-	hashes  map[string]string // of each program's run without a failure
+	hashes  map[string]string // of each program's first run, which has no failure
 	jobs    int
+
+	saveSteps int // of the next job
 }
 
 func TestBesidePyTorch(t *testing.T) {
@@ -104,29 +104,41 @@ func TestBesidePyTorch(t *testing.T) {
 	c.switchOn("h1", "h2")
 	c.list("h1", "h2")
 
-	// The first program also writes the job for its peers. The variants recover as the first two do.
+	// Carillon has launch on the laptop, so its peers have their rendezvous and their lighthouse there. Carillon runs first,
+	// because it writes the job for them.
+	c.startCoordinatorsOfPyTorch()
+	carillon := program{name: "carillon-q8", isReproducible: true, start: func(job string) contender { return c.startCarillon(job, "q8") }}
 	programs := []program{
-		{"carillon-q8", func(job string) contender { return c.startCarillon(job, "q8") }},
-		{"ddp-float32", func(job string) contender { return c.startDDP(job, "float32") }},
-		{"torchft", c.startTorchft},
+		carillon,
+		{name: "ddp-float32", start: func(job string) contender { return c.startDDP(job, "float32") }},
+		{name: "torchft", start: c.startTorchft},
 	}
+
+	// These differ only in what they send.
 	variants := []program{
-		{"carillon-q32", func(job string) contender { return c.startCarillon(job, "q32") }},
-		{"ddp-fp16", func(job string) contender { return c.startDDP(job, "fp16") }},
+		{name: "carillon-q32", isReproducible: true, start: func(job string) contender { return c.startCarillon(job, "q32") }},
+		{name: "ddp-fp16", start: func(job string) contender { return c.startDDP(job, "fp16") }},
 	}
 
 	defer c.figures.report(t)
 	for range max(*repetitions, 1) {
-		for _, p := range slices.Concat(programs, variants) {
+		c.saveSteps = benchSteps
+		for _, p := range programs {
 			c.measureSteps(p, "unlimited", link{})
+		}
+		for _, p := range slices.Concat(programs, variants) {
 			c.measureSteps(p, "wan", wan)
 		}
 
-		for _, failure := range []hostFailure{{"h2", "killed"}, {"h2", "silent"}, {"h1", "killed"}} {
+		c.saveSteps = saveSteps
+		for _, kind := range []string{"killed", "silent"} {
 			for _, p := range programs {
-				c.measureRecovery(p, failure)
+				c.measureRecovery(p, hostFailure{"h2", kind})
 			}
 		}
+
+		// This host also has Carillon's coordinator. For the peers, it is like the other.
+		c.measureRecovery(carillon, hostFailure{"h1", "killed"})
 	}
 }
 
@@ -136,21 +148,43 @@ func (c *comparison) start(p program, l link) contender {
 	return p.start(fmt.Sprint(p.name, "-", c.jobs))
 }
 
+// record logs a figure, and keeps it for the medians.
+func (c *comparison) record(run, what string, figure float64) {
+	what = run + ": " + what
+	c.t.Logf("%s: %.5g", what, figure)
+	c.figures[what] = append(c.figures[what], figure)
+}
+
+// recordResult also compares the hash with that of the program's first run.
+func (c *comparison) recordResult(p program, run string, result outcome) {
+	c.record(run, "validation loss", result.Loss)
+
+	first, exists := c.hashes[p.name]
+	switch {
+	case !exists:
+		c.hashes[p.name] = result.Hash
+	case result.Hash == first:
+		c.record(run, "same hash", 1)
+	case p.isReproducible:
+		c.t.Errorf("%s has the hash %s; want %s", run, result.Hash, first)
+	default:
+		c.record(run, "same hash", 0)
+	}
+}
+
 func (c *comparison) measureSteps(p program, linkName string, l link) {
 	job := c.start(p, l)
 	steps := c.observe(job, func() {})
-	result := job.result()
-	c.hashes[p.name] = result.Hash
 
-	first, last := steps[warmupSteps-1], steps[benchSteps-2] // The last step includes the evaluation.
+	// The last step includes the evaluation.
+	timed := slices.DeleteFunc(steps, func(o observation) bool { return o.Step < warmupSteps || o.Step == benchSteps })
+	first, last := timed[0], timed[len(timed)-1]
 	count := float64(last.Step - first.Step)
-	step := last.at.Sub(first.at).Seconds() / count
 
-	name := p.name + ", " + linkName
-	c.t.Logf("%s: %.2f s a step; validation loss %.4f", name, step, result.Loss)
-	c.figures.add(name, "seconds of a step", step)
-	c.figures.add(name, "MB sent in a step", float64(last.sent-first.sent)/1e6/count)
-	c.figures.add(name, "validation loss", result.Loss)
+	run := p.name + ", " + linkName
+	c.record(run, "seconds of a step", last.at.Sub(first.at).Seconds()/count)
+	c.record(run, "MB sent in a step", float64(last.sent-first.sent)/1e6/count)
+	c.recordResult(p, run, job.result())
 }
 
 func (c *comparison) measureRecovery(p program, failure hostFailure) {
@@ -159,24 +193,25 @@ func (c *comparison) measureRecovery(p program, failure hostFailure) {
 		c.connect(failure.host, link{cut: failure.kind == "silent"})
 		c.killAll(failure.host)
 	})
-	defer c.switchOn(failure.host)
 
-	name := p.name + ", " + failure.host + " " + failure.kind
+	run := p.name + ", " + failure.host + " " + failure.kind
 	next := slices.IndexFunc(steps, func(o observation) bool { return o.Nodes == 1 })
 	if next < 0 {
-		c.t.Logf("%s: the job has ended after step %d", name, steps[len(steps)-1].Step)
-		return
+		c.t.Fatalf("%s: the job has ended after step %d", run, steps[len(steps)-1].Step)
 	}
 
-	pause := steps[next].at.Sub(steps[faultStep-1].at).Seconds()
-	c.t.Logf("%s: the next step after %.1f s; same hash: %t", name, pause, job.result().Hash == c.hashes[p.name])
-	c.figures.add(name, "seconds until the next step has ended", pause)
-	c.figures.add(name, "steps lost", float64(len(steps)-benchSteps))
+	before, after := steps[next-1], steps[next]
+	c.record(run, "seconds until the next step has ended", after.at.Sub(before.at).Seconds())
+	c.record(run, "steps lost", float64(before.Step+1-after.Step))
+	c.recordResult(p, run, job.result())
+	c.switchOn(failure.host)
 }
 
 // observe follows a job to its end, and calls fault once, after faultStep.
 func (r *rental) observe(job contender, fault func()) (steps []observation) {
 	h1, h2 := r.hosts["h1"], r.hosts["h2"]
+
+	fault = sync.OnceFunc(fault)
 
 	var last position
 	testtool.Poll(r.t, pollInterval, 15*time.Minute, "the job's end", func() bool {
@@ -184,7 +219,7 @@ func (r *rental) observe(job contender, fault func()) (steps []observation) {
 		if now := job.progress(); now != last && now.Step > 0 {
 			last = now
 			steps = append(steps, observation{position: now, at: time.Now(), sent: h1.net.bytesSent(h2, h1)})
-			if len(steps) == faultStep {
+			if now.Step >= faultStep {
 				fault()
 			}
 		}
@@ -198,18 +233,18 @@ func (r *rental) observe(job contender, fault func()) (steps []observation) {
 }
 
 // startCarillon launches SmolLM2's default LoRA job, shortened to benchSteps. Its result also writes the job for PyTorch.
-func (r *rental) startCarillon(name, compression string) contender {
+func (c *comparison) startCarillon(name, compression string) contender {
 	began := time.Now()
-	r.recipe = []string{
-		"recipes/data/chats.jsonl", "--base", "HuggingFaceTB/SmolLM2-135M-Instruct", "--json", "--name", name, "--out", r.path(name),
-		"--answers=0", "--set=watch=none", fmt.Sprint("--set=eval_steps=", benchSteps), fmt.Sprint("--set=save_steps=", saveSteps),
+	c.recipe = []string{
+		"recipes/data/chats.jsonl", "--base", "HuggingFaceTB/SmolLM2-135M-Instruct", "--json", "--name", name, "--out", c.path(name),
+		"--answers=0", "--set=watch=none", fmt.Sprint("--set=eval_steps=", benchSteps), fmt.Sprint("--set=save_steps=", c.saveSteps),
 		"--set=compression=" + compression,
 	}
-	r.launch(benchSteps)
+	c.launch(benchSteps)
 
 	// A host that was killed keeps the files of an earlier job.
 	progress := func() position {
-		m, at := r.lastStep()
+		m, at := c.lastStep()
 		if at.Before(began) {
 			return position{}
 		}
@@ -217,40 +252,52 @@ func (r *rental) startCarillon(name, compression string) contender {
 	}
 
 	result := func() outcome {
-		res := r.awaitExit(0)
-		job, err := testtool.Command(r.t, "go", "run", "../bench", "-print-job", res.Dir).Output()
+		res := c.awaitExit(0)
+		job, err := testtool.Command(c.t, "go", "run", "../bench", "-print-job", res.Dir).Output()
 		if err != nil {
-			r.t.Fatal(err)
+			c.t.Fatal(err)
 		}
-		r.write("job.json", string(job))
+		c.write("job.json", string(job))
 
-		all := r.metrics(res)
+		all := c.metrics(res)
 		return outcome{Loss: *all[len(all)-1].EvalLoss, Hash: res.AdapterSHA256}
 	}
-	return contender{progress: progress, hasEnded: func() bool { return r.job.ended(0) }, result: result}
+	return contender{progress: progress, hasEnded: func() bool { return c.job.ended(0) }, result: result}
+}
+
+// These are the default ports of torchrun's rendezvous, and of torchft's lighthouse.
+const (
+	rendezvousPort = "29400"
+	lighthousePort = "29510"
+)
+
+// startCoordinatorsOfPyTorch starts the store of torchrun's rendezvous, and torchft's lighthouse with its default timeouts. Their
+// clients wait for them.
+func (r *rental) startCoordinatorsOfPyTorch() {
+	laptop := r.hosts["laptop"]
+
+	store := fmt.Sprintf("import signal, torch.distributed as d; s = d.TCPStore(%q, %s, is_master=True); signal.pause()",
+		laptop.ip, rendezvousPort)
+	laptop.run(r.t, "rendezvous", nil, nil, *python, "-c", store)
+
+	lighthouse := filepath.Join(filepath.Dir(*python), "torchft_lighthouse")
+	laptop.run(r.t, "lighthouse", nil, nil, lighthouse, "--min_replicas=1", "--bind=0.0.0.0:"+lighthousePort)
 }
 
 // startDDP runs the same batches under torchrun. With its default timeouts, a lost machine would cost it 45 s, and a silent one
 // half an hour. A shared TCPStore can give restarted workers stale addresses.
 func (r *rental) startDDP(name, gradients string) contender {
-	return r.startTorchrun(name, gradients, "TORCH_DISABLE_SHARE_RDZV_TCP_STORE=1", func(machine string) []string {
+	return r.startTorchrun(name, gradients, "TORCH_DISABLE_SHARE_RDZV_TCP_STORE=1", func(string) []string {
 		return []string{
-			"--nnodes=1:2", "--max-restarts=3", "--rdzv-endpoint=" + r.hosts["h1"].ip,
-			fmt.Sprintf("--rdzv-conf=is_host=%t,last_call_timeout=3,keep_alive_interval=1,keep_alive_max_attempt=3", machine == "h1"),
+			"--nnodes=1:2", "--max-restarts=3", "--rdzv-endpoint=" + net.JoinHostPort(r.hosts["laptop"].ip, rendezvousPort),
+			"--rdzv-conf=is_host=false,last_call_timeout=3,keep_alive_interval=1,keep_alive_max_attempt=3",
 		}
 	})
 }
 
-// lighthousePort is the default port of torchft's coordinator.
-const lighthousePort = "29510"
-
-// startTorchft runs the same batches with a replica group on each host, and the lighthouse's default timeouts.
+// startTorchft runs the same batches with a replica group on each host.
 func (r *rental) startTorchft(name string) contender {
-	program := filepath.Join(filepath.Dir(*python), "torchft_lighthouse")
-	r.running["lighthouse"] = r.hosts["h1"].run(r.t, name+"-lighthouse", nil, nil, program, "--min_replicas=1",
-		"--bind=0.0.0.0:"+lighthousePort)
-
-	lighthouse := "TORCHFT_LIGHTHOUSE=http://" + net.JoinHostPort(r.hosts["h1"].ip, lighthousePort)
+	lighthouse := "TORCHFT_LIGHTHOUSE=http://" + net.JoinHostPort(r.hosts["laptop"].ip, lighthousePort)
 	return r.startTorchrun(name, "torchft", lighthouse, func(machine string) []string {
 		return []string{"--nnodes=1", "--rdzv-endpoint=" + r.hosts[machine].ip, "--rdzv-conf=is_host=true"}
 	})
@@ -282,9 +329,6 @@ func (r *rental) startTorchrun(name, kind, variable string, rendezvous func(mach
 	}
 	hasEnded := func() bool { return !slices.ContainsFunc(agents, (*process).alive) }
 	result := func() (o outcome) {
-		if lighthouse := r.running["lighthouse"]; lighthouse != nil {
-			lighthouse.kill()
-		}
 		if err := read("result.json", &o); err != nil {
 			r.t.Fatal(err)
 		}

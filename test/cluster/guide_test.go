@@ -53,7 +53,8 @@ func TestLargeJobGuide(t *testing.T) {
 		transcript.WriteString(r.job.text())
 	}
 
-	for _, want := range []string{"h3 leaves", "h4 joins", "h2 is lost", "the weights have the run's hash"} {
+	hashes := regexp.MustCompile(`sha256 [0-9a-f]{64}`).FindAllString(string(page), -1)
+	for _, want := range append(hashes, "h3 leaves", "h4 joins", "h2 is lost", "h5 joins", "the weights have the run's hash") {
 		if !strings.Contains(transcript.String(), want) {
 			t.Errorf("no command has printed %q", want)
 		}
@@ -136,4 +137,5 @@ func (r *rental) loseGuideHosts() {
 	r.awaitStepOn(1)
 	r.switchOn("h5")
 	r.list("h1 role=coordinator", "h4", "h5")
+	r.awaitStepOn(2)
 }
