@@ -31,7 +31,7 @@ func TestALabelThatIsOnlyHeldOutGetsAWarning(t *testing.T) {
 	}
 
 	for _, want := range []string{
-		"a 1 (50.0 %), b 0 (0.0 %), c 1 (50.0 %), 1 example without any", `no training example has the labels ["b"]`,
+		"a: 1 (50.0 %), b: 0 (0.0 %), c: 1 (50.0 %), 1 example without any", `no training example has the labels ["b"]`,
 	} {
 		if got := withWarnings(report); !strings.Contains(got, want) {
 			t.Errorf("the report lacks %q:\n%s", want, got)

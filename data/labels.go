@@ -182,7 +182,7 @@ func countClasses(r *Report, x schema.Example, tokenized tokenizedExample) {
 func (r Report) labelsLine(total int) reportLine {
 	var parts []string
 	for _, l := range r.Labels {
-		parts = append(parts, fmt.Sprintf("%s %d (%s)", l.Name, l.Train, percent(l.Train, total)))
+		parts = append(parts, fmt.Sprintf("%s: %d (%s)", l.Name, l.Train, percent(l.Train, total)))
 	}
 
 	const maxLabels = 12

@@ -58,6 +58,7 @@ type Report struct {
 	FirstMismatch    string // location and difference of the first mismatch
 	EmptyReasonings  int    // conversations that train the model to write an empty reasoning block
 	Divided          int    // token_cls examples that were split into several rows to fit sequence_len
+	LongestText      int    // tokens of the longest plain text, or chunk of one, before it is cut into rows
 	WithoutLabels    int    // multi-label training examples with an empty label set
 
 	Positives, Negatives int // numbers of relevant and irrelevant documents in the training examples
@@ -139,7 +140,7 @@ func (r Report) Fill() (fraction float64, known bool) {
 
 // String formats the report: the datasets, the Notes, and a table of the counts. It does not include the Warnings.
 func (r Report) String() string {
-	padding := []reportLine{{name: "rows", text: r.rowsLine()}}
+	padding := []reportLine{{name: "batches", text: r.rowsLine()}}
 	return r.format(slices.Concat(r.lines(), padding, r.mixLines()))
 }
 
@@ -188,6 +189,7 @@ func (r Report) lines() []reportLine {
 			"became several examples, because the chat template changes an answer once others follow")},
 		{name: "divided", text: countedIfAny(r.Divided, "text",
 			fmt.Sprintf("longer than sequence_len %d became several examples", r.SequenceLen))},
+		{name: "divided", text: r.cutTextsLine()},
 		{name: "unusable", text: countedIfAny(r.Unusable, "example", "dropped; the first: "+r.FirstUnusable)},
 		{name: "duplicates", text: countedIfAny(r.Duplicates, "example",
 			"equal to an earlier one, "+keptOrDropped(r.DuplicatesDropped))},
@@ -254,13 +256,20 @@ func (r Report) tooLongLine() string {
 		plural(r.Dropped, "example"), r.Truncated, r.limits(), r.LongestLeftOut)
 }
 
+func (r Report) cutTextsLine() string {
+	if r.LongestText <= r.SequenceLen {
+		return ""
+	}
+	return fmt.Sprintf("plain texts longer than sequence_len %d became several examples", r.SequenceLen)
+}
+
 func (r Report) rowsLine() string {
 	var parts []string
 	if r.Train != r.Examples {
 		parts = append(parts, plural(r.Train, "pack")+" of "+plural(r.Examples, "example"))
 	}
 	if fill, known := r.Fill(); known {
-		parts = append(parts, fmt.Sprintf("%.1f %% of the tokens in a batch are padding", 100*(1-fill)))
+		parts = append(parts, fmt.Sprintf("%.1f %% of the tokens are padding", 100*(1-fill)))
 	}
 	return strings.Join(parts, "; ")
 }

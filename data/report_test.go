@@ -41,11 +41,11 @@ func TestReport(t *testing.T) {
 test.jsonl: 1 example of type prompt_completion, 1 for validation
 training    50 examples, 400 tokens; lengths: median 7, 95 % up to 20, longest 32
 validation  10 examples, 90 tokens
-labels      bad 46 (92.0 %), good 4 (8.0 %)
+labels      bad: 46 (92.0 %), good: 4 (8.0 %)
 too long    0 examples dropped, 12 truncated to sequence_len 32; the longest had 44 tokens
 duplicates  4 examples equal to an earlier one, kept
 overlap     1 training example also in the validation set, kept
-rows        75.0 % of the tokens in a batch are padding
+batches     75.0 % of the tokens are padding
 warning: only 50 examples; method lora should have 100 or more: watch the validation loss
 warning: class "bad" has more than ten times the examples of "good": consider balance: weights or sampling
 warning: 20.0 % of the examples are longer than sequence_len 32, and are truncated: raise it, or set excess_length_strategy
@@ -91,7 +91,7 @@ func TestReportOfTexts(t *testing.T) {
 	want := `training    5 examples, 15 tokens, 60.0 % of them with loss; lengths: median 3, 95 % up to 4, longest 4
 validation  none
 unusable    2 examples dropped; the first: x:1: why
-rows        2 packs of 5 examples; 6.2 % of the tokens in a batch are padding
+batches     2 packs of 5 examples; 6.2 % of the tokens are padding
 warning: only 5 examples; method full should have 1000 or more, and ` +
 		`there is no validation set, so you will not notice overfitting: set val_set_size or test_datasets
 warning: 1 completion without text: the model learns to give empty answers
@@ -129,6 +129,21 @@ func TestARecipeMayDeclineAValidationSet(t *testing.T) {
 		r.TrainsOnAll = true
 		if got := r.overfittingWarning(); (got != "") != wantWarning {
 			t.Errorf("%d examples and val_set_size 0: %q", examples, got)
+		}
+	}
+}
+
+func TestTheReportSaysThatPlainTextsAreCut(t *testing.T) {
+	for text, want := range map[string]bool{"ab": false, "abcdefghijklmnopqrstuvwxyz": true} {
+		spec := listSpec(t, schema.TypeText, `{"text":"`+text+`"}`, `{"text":"cd"}`)
+		spec.TaskType = tasks.CausalLM
+
+		_, report, err := prepare(t, byteTokenizer(t, end), spec)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Contains(report.Summary(), "became several examples"); got != want {
+			t.Errorf("the report of %q is\n%s", text, report.Summary())
 		}
 	}
 }

@@ -231,6 +231,9 @@ func countCausal(r *Report, x schema.Example, tokenized tokenizedExample) {
 	if tokenized.splitChat {
 		r.SplitChats++
 	}
+	if tokenized.plainText {
+		r.LongestText = max(r.LongestText, len(tokenized.rows[0].Tokens))
+	}
 	if tokenized.mismatch != "" {
 		r.Mismatched++
 		r.FirstMismatch = cmp.Or(r.FirstMismatch, fmt.Sprintf("%s: %s", x.From, tokenized.mismatch))

@@ -150,20 +150,21 @@ func TestTokenize(t *testing.T) {
 			Tokenization: job.Tokenization{SequenceLen: 5},
 		},
 			[]string{"abcd<end>", "ef<end>", "ghijk", "lm<end>"},
-			Report{Train: 4, Examples: 4, Tokens: 16, TrainedTokens: 16, Longest: 5, P50: 3, P95: 5}},
+			Report{Train: 4, Examples: 4, Tokens: 16, TrainedTokens: 16, Longest: 5, LongestText: 8, P50: 3, P95: 5}},
 		{
 			"texts are joined and cut", []schema.Example{text("abcd"), asValidation(text("xy")), text("ef"), text("ghi")},
 			job.Spec{Tokenization: job.Tokenization{SequenceLen: 5, SamplePacking: true, PackingStrategy: job.Wrapped}},
 			[]string{"abcd<end>", "ef<end>gh", "i<end>", "xy<end> held out"},
 			Report{
-				Train: 3, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 12, TrainedTokens: 12, ValidationTokens: 3,
-				Longest: 5, P50: 5, P95: 5,
+				LongestText: 5, Train: 3, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 12, TrainedTokens: 12,
+				ValidationTokens: 3,
+				Longest:          5, P50: 5, P95: 5,
 			},
 		},
 		{"a text that goes on has no end", []schema.Example{continued(text("ab")), text("cd")}, job.Spec{
 			Tokenization: job.Tokenization{SequenceLen: 4},
 		},
-			[]string{"abcd"}, Report{Train: 1, Examples: 1, Tokens: 4, TrainedTokens: 4, Longest: 4, P50: 4, P95: 4}},
+			[]string{"abcd"}, Report{Train: 1, Examples: 1, Tokens: 4, TrainedTokens: 4, Longest: 4, LongestText: 3, P50: 4, P95: 4}},
 		{
 			"sources without an encoder are prompts", []schema.Example{{Type: schema.TypeSeq2Seq, Prompt: "a", Completion: "b"}},
 			job.Spec{Tokenization: job.Tokenization{SequenceLen: 8, Formatting: job.Formatting{SourcePrefix: "x:"}}},
@@ -175,7 +176,7 @@ func TestTokenize(t *testing.T) {
 			job.Spec{Tokenization: job.Tokenization{SequenceLen: 8, SamplePacking: true}},
 			[]string{"[i]j<end> held out", "[a]bcd<end>|[h]<end>", "efg<end>"},
 			Report{
-				Train: 2, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 11, LongestAnswer: 4, TrainedTokens: 10,
+				LongestText: 4, Train: 2, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 11, LongestAnswer: 4, TrainedTokens: 10,
 				ValidationTokens: 3, Longest: 5, P50: 4, P95: 5,
 			},
 		},
