@@ -59,7 +59,7 @@ func PlaceState(j Job, m Machines, lanes int, spread Spread) Placement {
 	needed := weights + state.State + max(peak.Gradients+peak.Activations+state.Reduce, state.Update)
 
 	if budget := offload.Budget(j.DeviceMemory); j.DeviceMemory > 0 && needed > budget {
-		return Placement{Why: fmt.Sprintf("each device would need %s with it, and has %s", bytesText(needed), bytesText(budget))}
+		return Placement{Why: fmt.Sprintf("each device would need %s to hold it, and can use %s", bytesText(needed), bytesText(budget))}
 	}
 	if j.Settings.OffloadOptimizer != nil {
 		return Placement{OnDevices: true, Why: "offload_optimizer is false", Bytes: state.State}

@@ -44,7 +44,7 @@ func warningsOn(p *plan.Plan, planned memory.Plan, c backend.Choice, m steptime.
 func (j setup) warnings() []string {
 	all := []string{j.offloadingWarning(), j.kernelAdvice()}
 	if j.costs != nil {
-		all = append(all, j.idleWarning(), j.scalingWarning())
+		all = append(all, j.failureWarning(), j.idleWarning(), j.scalingWarning())
 	}
 	return slices.DeleteFunc(all, func(text string) bool { return text == "" })
 }
@@ -162,6 +162,24 @@ func (j setup) offloadingWarning() string {
 	return text
 }
 
+// failureWarning warns if the job fits into the devices only as long as no machine fails.
+func (j setup) failureWarning() string {
+	if j.Count == 1 || j.offloads() {
+		return ""
+	}
+	remaining := j.afterFailures()
+	if !remaining.offloads() {
+		return ""
+	}
+
+	step := j.step()
+	predicted := j.memoryIn(step)
+	return fmt.Sprintf("%s, the job no longer fits into the devices: a host then needs up to %s instead of %s, and a step takes %s "+
+		"instead of %s; use a smaller batch_size, or more machines",
+		predicted.IfNodesFail(), humanize.Bytes(uint64(predicted.Lost.Host())), humanize.Bytes(uint64(predicted.Node.Host())),
+		seconds(remaining.step().Seconds()), seconds(step.Seconds()))
+}
+
 // kernelAdvice suggests bf16 or flash attention.
 func (j setup) kernelAdvice() string {
 	gainWith := func(s setting) string {
@@ -175,8 +193,8 @@ func (j setup) kernelAdvice() string {
 		return "this job multiplies in float32. With bf16: true a step " + gain + "; the result would not be bitwise identical"
 	}
 	if gain := gainWith(flashAttention); gain != "" {
-		return "this job could use flash_attention: true, with which a step " + gain + ". " +
-			"It has never run on a real GPU, so the device test would try it first"
+		return "with flash_attention: true, a step " + gain + ". " +
+			"Flash attention has never run on a real GPU, so each node would test it before training"
 	}
 	return ""
 }
@@ -184,7 +202,7 @@ func (j setup) kernelAdvice() string {
 // betterMachines holds the advice for each resource that can be the bottleneck of a step.
 var betterMachines = map[string]string{
 	steptime.PeerCopies: "use GPUs with NVLink",
-	steptime.Link:       "use a faster link, or fewer machines",
+	steptime.Link:       "use a faster network, or fewer machines",
 	steptime.Sending:    "use more cores, or fewer machines",
 	steptime.Summing:    "use more cores",
 	steptime.Updating:   "use more cores",

@@ -132,7 +132,7 @@ func TestTheTableOfDefaultJobs(t *testing.T) {
 	checkTable(t, defaultJobsPage, defaultJobsHead, table)
 }
 
-const largeJobsHead = `| Job | Machines | Host memory | GPU memory | Sent per step | Step | Busy | Checkpoint | Notice needed |
+const largeJobsHead = `| Job | Machines | Host memory | GPU memory | Sent per step | Step | Busy | Checkpoint | Time to save |
 |---|---|---|---|---|---|---|---|---|
 `
 
@@ -163,7 +163,7 @@ func TestTheTableOfLargeJobs(t *testing.T) {
 			fmt.Sprintf("%s, %s, batch %d", j.name, j.method, j.rows),
 			fmt.Sprintf("%d with %d %s", j.machines.Count, j.machines.Devices, j.machines.Device.Name),
 			humanize.Bytes(uint64(max(e.Memory.Node.Host(), e.Memory.Lost.Host()))),
-			humanize.Bytes(uint64(e.Memory.Node.Device())),
+			humanize.Bytes(uint64(max(e.Memory.Node.Device(), e.Memory.Lost.Device()))),
 			humanize.Bytes(uint64(e.Traffic.Bytes)),
 			seconds(e.Step.Seconds()),
 			fmt.Sprintf("%.0f %%", 100*e.Step.Busy),
@@ -316,5 +316,22 @@ func TestTheGPUsOfAMachineShareTheFrozenWeights(t *testing.T) {
 
 	if step := estimate(t, p, machinesOf(t, 1, "8xH100-PCIe", 96)).Step; step.Spread.Owned > 0 {
 		t.Errorf("without NVLink: %+v", step.Spread)
+	}
+}
+
+func TestAJobThatFitsOnlyWithAllMachinesGetsAWarning(t *testing.T) {
+	testtool.Long(t)
+	m := machinesOf(t, 2, "8xH100", 96)
+
+	p := llama70B.plan(t, "batch_size=128", "length_buckets=2048", "padding_free=false")
+	e := estimate(t, p, m)
+	checkWarns(t, e.Warnings, "if 1 node fails, the job no longer fits into the devices")
+	if table := e.Memory.Table(); !strings.Contains(table, "activations of 8 x 2048 tokens") {
+		t.Errorf("each GPU has eight rows, and the table is\n%s", table)
+	}
+
+	m.Memory = e.Memory.Node.Host() + 1e9
+	if _, err := Of(p, m); err == nil || !strings.HasPrefix(err.Error(), "if 1 node fails, the job needs") {
+		t.Errorf("with the memory for a job without failures: %v", err)
 	}
 }

@@ -111,7 +111,7 @@ func TestASlowLinkLimitsAStep(t *testing.T) {
 
 	checkNear(t, "cost", e.Cost(), (100*sending+float64(e.Saves)*(saving-sending))/3600*2*3, 0.1)
 	checkNear(t, "checkpoint", float64(e.Save.Bytes), 12*1.2358e9, 0.001)
-	if e.Step.Limit() != "the network" || len(e.Warnings) != 3 || !strings.Contains(e.Warnings[0], "a faster link") ||
+	if e.Step.Limit() != "the network" || len(e.Warnings) != 3 || !strings.Contains(e.Warnings[0], "a faster network") ||
 		!strings.Contains(e.Warnings[1], "more machines do not help") || !strings.Contains(e.Warnings[2], "one zone") {
 		t.Errorf("limited by %s, with the warnings %q", e.Step.Limit(), e.Warnings)
 	}

@@ -42,7 +42,7 @@ func phase(p steptime.Phase) string {
 	for _, r := range p.Resources {
 		texts = append(texts, r.Name+" "+seconds(r.Seconds))
 	}
-	return seconds(p.Seconds) + ": " + strings.Join(texts, "; ")
+	return seconds(p.Seconds) + ", with overlap: " + strings.Join(texts, "; ")
 }
 
 func (e Estimate) placementText() string {
@@ -81,7 +81,7 @@ func (e Estimate) noticeText() string {
 func (e Estimate) busyText() string {
 	text := fmt.Sprintf("%.0f %% of a step", 100*e.Step.Busy)
 	if e.BusyLanes > 0 {
-		text += fmt.Sprintf("; %.0f %% with lanes: %d, and then a host needs up to %s",
+		text += fmt.Sprintf("; %.0f %% with the larger batch of lanes: %d, for which a host needs up to %s",
 			100*busyEnough, e.BusyLanes, humanize.Bytes(uint64(e.BusyMemory)))
 	}
 	return text

@@ -130,5 +130,18 @@ func (j setup) step() steptime.Step {
 // memoryIn returns the memory of a machine, with the optimizer state where a step has it.
 func (j setup) memoryIn(step steptime.Step) memory.Prediction {
 	j.memoryPlan.StateOnDevice = step.Placement.Bytes
-	return j.memoryPlan.Predict()
+	all := j.memoryPlan.Predict()
+
+	// With more lanes, the remaining nodes may have to move the optimizer state to their hosts.
+	if step.Placement.OnDevices && all.NodesLeft < all.Nodes {
+		j.memoryPlan.StateOnDevice = j.afterFailures().step().Placement.Bytes
+		all.Lost = j.memoryPlan.Predict().Lost
+	}
+	return all
+}
+
+// afterFailures returns the setup without the machines whose loss the memory prediction assumes.
+func (j setup) afterFailures() setup {
+	j.Count = j.memoryPlan.Predict().NodesLeft
+	return j
 }

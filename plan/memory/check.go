@@ -20,12 +20,17 @@ type TooLargeError struct {
 	Largest    Item  // a node's largest item
 	Bytes      int64 // size of Largest
 	Hint       string
+	Case       string // such as "if 1 node fails"; empty if the job needs Want with all its nodes
 }
 
 // Error names the largest item of a node and says what to change, in one line.
 func (e *TooLargeError) Error() string {
-	return fmt.Sprintf("the job needs about %s of the %s memory, which has %s; a node's largest item is %s, %s: %s",
+	text := fmt.Sprintf("the job needs about %s of the %s memory, which has %s; a node's largest item is %s, %s: %s",
 		formatBytes(e.Want), e.What, formatBytes(e.Have), e.Largest.Name, formatBytes(e.Bytes), e.Hint)
+	if e.Case != "" {
+		return e.Case + ", " + text
+	}
+	return text
 }
 
 // Check returns a *TooLargeError if all nodes of the job together need more than hostBytes, or if a device cannot
@@ -75,13 +80,19 @@ func (j Plan) CheckMachine(hostBytes int64) error {
 		return err
 	}
 
-	oneSurvivor := j.Predict()
+	all := j.Predict()
+	oneSurvivor := all
 	oneSurvivor.Nodes = 1
-	oneSurvivor.Node = oneSurvivor.Lost
-	if e := oneSurvivor.exceeds(hostBytes); e != nil {
-		return e
+	oneSurvivor.Node = all.Lost
+
+	tooLarge := oneSurvivor.exceeds(hostBytes)
+	if tooLarge == nil {
+		return nil
 	}
-	return nil
+	if all.NodesLeft < all.Nodes {
+		tooLarge.Case = all.IfNodesFail()
+	}
+	return tooLarge
 }
 
 // Fit returns the first of these plans that fits into hostBytes of memory:

@@ -92,6 +92,12 @@ func (j Plan) nodeMemory(nodes int) Node {
 	devices := max(1, j.Devices)
 	lanesPerDevice := (lanes + devices - 1) / devices
 
+	// A device may keep the activations of all its lanes between their forward and backward passes.
+	heldRows := passes.Rows * passes.Max
+	if backend.IsDevice(j.Kind) && m.StepPeak(j.Settings, lanesPerDevice).Activations > m.Activations {
+		heldRows *= lanesPerDevice
+	}
+
 	n := Node{
 		{Name: "program", Host: j.ProgramBytes()},
 		j.frozenItem(lanes),
@@ -106,7 +112,7 @@ func (j Plan) nodeMemory(nodes int) Node {
 		{Name: "gradient sums", Host: j.sumBytes(paramBytes, m.Bucket, nodes), Hint: smaller},
 		{Name: "copies for checkpoints", Host: int64(copies) * 3 * paramBytes, Hint: smaller},
 		{
-			Name:   fmt.Sprintf("activations of %d x %d tokens", passes.Rows*passes.Max, slices.Max(passes.Lengths)),
+			Name:   fmt.Sprintf("activations of %d x %d tokens", heldRows, slices.Max(passes.Lengths)),
 			Device: j.activationBytes(lanesPerDevice),
 			Hint:   j.activationsHint(),
 		},
@@ -114,7 +120,7 @@ func (j Plan) nodeMemory(nodes int) Node {
 
 	if backend.IsDevice(j.Kind) {
 		n = append(n, Item{
-			Name: "offloaded from the device",
+			Name: "tensors offloaded from the device",
 			Host: int64(devices) * j.offloadedAtMost(n.Device()),
 			Hint: "a smaller batch_size, " + j.activationsHint() + ", or " + j.frozenHint(),
 		})

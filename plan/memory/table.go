@@ -23,7 +23,7 @@ func (p Prediction) String() string {
 		line += fmt.Sprintf(" for %d nodes, %s each", p.Nodes, formatBytes(p.nodeHostBytes(p.Node)))
 	}
 	if p.NodesLeft < p.Nodes {
-		line += fmt.Sprintf("; %s each %s", formatBytes(p.nodeHostBytes(p.Lost)), p.ifNodesFail())
+		line += fmt.Sprintf("; %s each %s", formatBytes(p.nodeHostBytes(p.Lost)), p.IfNodesFail())
 	}
 	if p.SeparateDevice {
 		line += "; " + p.deviceLine()
@@ -31,8 +31,8 @@ func (p Prediction) String() string {
 	return line
 }
 
-// ifNodesFail names the case that p.Lost predicts.
-func (p Prediction) ifNodesFail() string {
+// IfNodesFail names the case that p.Lost predicts, such as "if 2 nodes fail".
+func (p Prediction) IfNodesFail() string {
 	return "if " + english.Plural(p.Nodes-p.NodesLeft, "node fails", "nodes fail")
 }
 
@@ -70,7 +70,7 @@ func (p Prediction) columns() []column {
 	both := func(i Item) int64 { return i.Host + i.Device }
 	columns := []column{
 		{title: "normally", items: p.Node, bytes: both, together: formatBytes(all)},
-		{title: p.ifNodesFail(), items: p.Lost, bytes: both, together: formatBytes(lost)},
+		{title: p.IfNodesFail(), items: p.Lost, bytes: both, together: formatBytes(lost)},
 	}
 
 	if p.SeparateDevice {
@@ -79,7 +79,7 @@ func (p Prediction) columns() []column {
 		columns = []column{
 			{title: "host", items: p.Node, bytes: host, together: formatBytes(all)},
 			{title: "device", items: p.Node, bytes: device},
-			{title: p.ifNodesFail() + ": host", items: p.Lost, bytes: host, together: formatBytes(lost)},
+			{title: p.IfNodesFail() + ": host", items: p.Lost, bytes: host, together: formatBytes(lost)},
 			{title: "device", items: p.Lost, bytes: device},
 		}
 	}
