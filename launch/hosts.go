@@ -73,7 +73,7 @@ var ErrAlreadyLaunched = errors.New("was already launched")
 var ErrCannotDetach = errors.New("launch cannot detach in a Slurm allocation, whose processes end with it; submit it with sbatch")
 
 // ErrNoStore is in the chain of the error if Hosts has no store.
-var ErrNoStore = errors.New("store is missing: s3://BUCKET/PREFIX, or a directory that all machines see")
+var ErrNoStore = errors.New("the job needs a store: s3://BUCKET/PREFIX, or a directory that all machines see")
 
 func (h Hosts) store(_ context.Context, spec job.Spec) (string, error) {
 	// The machines of a Slurm allocation share the current directory.

@@ -129,7 +129,7 @@ func (c Comparison) Reason() string {
 		return "the base model got none of its task prefixes: set source_prefix"
 	case c.Groups < MinGroups:
 		examples := english.Plural(c.Groups, "independent example", "")
-		return fmt.Sprintf("the two differ on only %s, and a significance test needs %d", examples, MinGroups)
+		return fmt.Sprintf("the two differ on only %s, and a significance test needs %d differences", examples, MinGroups)
 	}
 	return "a difference above " + Named(c.Metric).Format(c.Margin) + " is significant"
 }

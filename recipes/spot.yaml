@@ -9,6 +9,6 @@ lr_scheduler: warmup_stable_decay # the steps before the decay do not depend on 
 warmup_steps: 4
 num_decay_steps: 10
 eval_steps: 10
-save_steps: 10 # for a long job, keep the default, which saves every ten minutes
+save_steps: 10 # the default saves every 100 steps, and at least every ten minutes
 save_total_limit: 0 # keeps every checkpoint, so that the run can be forked from any
 output_dir: runs/spot

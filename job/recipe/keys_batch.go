@@ -283,7 +283,7 @@ func chooseBatchSize(r *resolver) (any, string) {
 
 	reason := fmt.Sprintf("chosen for the size of the dataset; %d in each lane", s.MicroBatchSize)
 	if ideal := r.batchSizeForData(); size != ideal {
-		reason = fmt.Sprintf("%d lanes of %d: the nearest to the %d that suit this much data", s.Lanes, s.MicroBatchSize, ideal)
+		reason = fmt.Sprintf("%d lanes of %d: the nearest to %d, the default for this size of dataset", s.Lanes, s.MicroBatchSize, ideal)
 	}
 	return size, r.ifTrained(reason)
 }

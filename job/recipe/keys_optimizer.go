@@ -112,7 +112,7 @@ func optimizerKeys() []key {
 		{
 			name:   "algorithm",
 			value:  "auto",
-			reason: "fanout for a tiny gradient, and else twoshot",
+			reason: "chosen by the size of the gradient: fanout if it is tiny, or else twoshot",
 			choices: &choices{
 				supported: []string{"auto", "ring", "twoshot", "fanout"},
 				spellings: map[string]string{"two-shot": "twoshot", "two_shot": "twoshot", "fan-out": "fanout", "fan_out": "fanout"},

@@ -106,3 +106,13 @@ func TestTicksThatAreCloseHaveDifferentLabels(t *testing.T) {
 		seen[tick.Label] = true
 	}
 }
+
+func TestTheTopNamesTheModelAndTheData(t *testing.T) {
+	r := run.Record{Sources: []recipe.Setting{
+		{Key: "base_model", Value: []byte(`"gpt2"`)},
+		{Key: "datasets", Value: []byte(`[{"path": "a.csv"}, {"path": "s3://bucket/b.csv?endpoint=https://minio.example.com"}]`)},
+	}}
+	if got, want := inputs(r), "gpt2 on a.csv, s3://bucket/b.csv"; got != want {
+		t.Errorf("%q, want %q", got, want)
+	}
+}

@@ -49,7 +49,7 @@ func settings(r run.Record) *Table {
 		if err := json.Unmarshal(set[key], &value); err != nil {
 			value = OneLine(string(set[key]))
 		}
-		t.Rows = append(t.Rows, []string{key, value, "in the recipe"})
+		t.Rows = append(t.Rows, []string{key, value, "from the recipe or the command"})
 	}
 
 	for _, s := range r.Sources {
@@ -79,7 +79,8 @@ func inputs(r run.Record) string {
 
 	var paths []string
 	for _, d := range datasets {
-		paths = append(paths, d.Path)
+		location, _ := job.CutS3Settings(d.Path)
+		paths = append(paths, location)
 	}
 	return base + " on " + strings.Join(paths, ", ")
 }

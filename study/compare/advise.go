@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
@@ -188,7 +187,7 @@ func (t Table) unfinished() string {
 	if len(names) == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" Still learning at the last step, so more steps may change the ranking: %s.", strings.Join(names, ", "))
+	return fmt.Sprintf(" More steps may change the ranking, because %s had not converged.", english.WordSeries(names, "and"))
 }
 
 // split returns the successful rows: trained methods, and baselines.

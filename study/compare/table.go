@@ -209,7 +209,7 @@ var legend = map[string]string{
 	"truncated":  "the answers that have not ended within the length limit",
 	"trained on": "the scored examples that are also in the training data",
 	"gap":        "validation loss minus training loss, large if a model overfits",
-	"forgets":    "by how much the loss on the watched text has grown",
+	"forgets":    "by how much the loss on the watch dataset has grown",
 	"rate":       "the learning rate",
 	"merges":     "the result can become an ordinary model, as vLLM, llama.cpp and Ollama need",
 }

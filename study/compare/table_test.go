@@ -53,7 +53,7 @@ func TestAdvise(t *testing.T) {
 		},
 		{
 			"methods that were not finished are named", []Row{baseline, full, with(lora, func(r *Row) { r.Unfinished = true })}, false,
-			"full", "change the ranking: lora.",
+			"full", "because lora had not converged.",
 		},
 		{
 			"the one that forgets less",

@@ -92,7 +92,7 @@ var hints = []struct {
 	{wraps(client.ErrUnknownCredential), "--force revokes it anyway"},
 	{wraps(agent.ErrNoCoordinators), "set --coordinators or --token-file"},
 	{wraps(ssh.ErrNoProgram), "pass the program for that platform with --program"},
-	{wraps(ssh.ErrConnection), "ssh HOST must work without a prompt, as after ssh-copy-id HOST"},
+	{wraps(ssh.ErrConnection), "check that ssh HOST works without a prompt; if it asks for a password, run ssh-copy-id HOST"},
 	{wraps(syscall.EADDRINUSE), "stop the program that uses this port, or choose another port"},
 	{wraps(ssh.ErrNoSlurm), "name the hosts with --hosts"},
 	{wraps(carillon.ErrOtherBackend), "--set mixed=true does that"},
