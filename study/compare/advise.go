@@ -253,7 +253,7 @@ func byTime(a, b Row) int { return cmp.Compare(a.Seconds, b.Seconds) }
 func (t Table) cost(choice Row) string {
 	text := fmt.Sprintf(" It took %.0f s", choice.Seconds)
 	if choice.FileBytes > 0 {
-		text += fmt.Sprintf(" and saves %s", humanize.Bytes(uint64(choice.FileBytes)))
+		text += fmt.Sprintf(", and its result has %s", humanize.Bytes(uint64(choice.FileBytes)))
 	}
 	if slowest := slices.MaxFunc(t.Rows, byTime); slowest.Seconds > 2*choice.Seconds {
 		text += fmt.Sprintf("; %s took %.0f s", slowest.Method, slowest.Seconds)

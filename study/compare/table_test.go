@@ -37,14 +37,14 @@ func TestAdvise(t *testing.T) {
 			[]Row{baseline, with(full, func(r *Row) { r.Quality, r.Runs = 0.853, []float64{0.848, 0.858} }), lora, feature}, false, "lora",
 			"about as good as the best (full",
 		},
-		{"the smaller file of equals in time", []Row{baseline, adapter, lora}, false, "lora", "saves 300 kB"},
+		{"the smaller file of equals in time", []Row{baseline, adapter, lora}, false, "lora", "its result has 300 kB"},
 		{
 			"the baseline, if nothing beats it", []Row{with(baseline, func(r *Row) { r.Quality = 0.9 }), full, lora}, false, "base",
 			"no trained method is significantly better",
 		},
 		{
 			"a baseline that is saved nowhere is no advice", []Row{{Method: "bag of words", Baseline: true, Quality: 0.9}, full}, false,
-			"full", "its accuracy is 0.8630. It took 240 s and saves 90 MB. But bag of words, which needs no fine-tuning, has 0.9000.",
+			"full", "its accuracy is 0.8630. It took 240 s, and its result has 90 MB. But bag of words, which needs no fine-tuning, has 0.9000.",
 		},
 		{
 			"a saved baseline behind one that is not",
