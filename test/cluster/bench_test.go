@@ -310,9 +310,11 @@ func (r *rental) startTorchrun(name, kind, variable string, rendezvous func(mach
 	var agents []*process
 	for _, machine := range names("h1,h2") {
 		h := r.hosts[machine]
+		withOwnName := []string{"unshare", "--uts", "sh", "-c", `hostname "$0" && exec "$@"`, machine} // torchft resolves it.
 		torchrun := []string{*python, "-Bm", "torch.distributed.run", "--local-addr=" + h.ip, "--rdzv-backend=c10d", "--rdzv-id=" + name}
 		script := []string{"test/bench/ddp.py", r.path("job.json"), r.path(name), kind}
-		agents = append(agents, h.run(r.t, name+"-"+machine, env, nil, slices.Concat(torchrun, rendezvous(machine), script)...))
+		command := slices.Concat(withOwnName, torchrun, rendezvous(machine), script)
+		agents = append(agents, h.run(r.t, name+"-"+machine, env, nil, command...))
 	}
 
 	read := func(file string, v any) error {
