@@ -176,7 +176,8 @@ func TestTokenize(t *testing.T) {
 			job.Spec{Tokenization: job.Tokenization{SequenceLen: 8, SamplePacking: true}},
 			[]string{"[i]j<end> held out", "[a]bcd<end>|[h]<end>", "efg<end>"},
 			Report{
-				LongestText: 4, Train: 2, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 11, LongestAnswer: 4, TrainedTokens: 10,
+				LongestText: 4, Train: 2, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 11, LongestAnswer: 4,
+				TrainedTokens:    10,
 				ValidationTokens: 3, Longest: 5, P50: 4, P95: 5,
 			},
 		},
