@@ -276,7 +276,7 @@ func TestPublishedLayoutsTrainOrAsk(t *testing.T) {
 		{"tokens": ["no", "#", "bell"], "ner_tags": ["O", "O", "O"]}`), "seed=1", "type token_cls"},
 		{longLlama, repeat(30, "\n", `{"source": ["It is #.", "It rings.", "We go."], "source_labels": [0, 1, 0], "target": "At #."}`),
 			"seed=1", `set template: "{source}"`},
-		{longBERT, `{"tokens": ["on", "1/2"], "ner_tags": ["O", "B-DATE"]}`, "task_type=token_cls", "I-DATE 2"},
+		{longBERT, `{"tokens": ["on", "1/2"], "ner_tags": ["O", "B-DATE"]}`, "task_type=token_cls", "I-DATE: 2"},
 		{longBERT, `{"tokens": ["on", "May"], "ner_tags": ["O", "X-DATE"]}`, "task_type=token_cls", "no known prefix"},
 	} {
 		r := recipeOfRecord(t, task{config: tt.config}.base(t), tt.records, tt.set).Without("test_datasets")
