@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -242,13 +243,24 @@ func (c *comparison) startCarillon(name, compression string) contender {
 	}
 	c.launch(benchSteps)
 
-	// A host that was killed keeps the files of an earlier job.
-	progress := func() position {
-		m, at := c.lastStep()
+	// A new coordinator waits for the metrics of earlier steps, and then writes several lines at once. Each of them is returned.
+	isSeen := map[position]bool{}
+	progress := func() (p position) {
+		lines, at := c.newestMetrics()
 		if at.Before(began) {
-			return position{}
+			return position{} // A host that was killed keeps the files of an earlier job.
 		}
-		return position{Step: int(m.Step), Nodes: m.Nodes}
+
+		for line := range strings.Lines(lines) {
+			if err := json.Unmarshal([]byte(line), &p); err != nil {
+				c.t.Fatal(err)
+			}
+			if !isSeen[p] {
+				isSeen[p] = true
+				break
+			}
+		}
+		return p
 	}
 
 	result := func() outcome {

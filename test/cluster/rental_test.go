@@ -246,6 +246,13 @@ func (r *rental) awaitExit(status int) (res run.Run) {
 
 // lastStep returns the step that a coordinator has recorded most recently, and when.
 func (r *rental) lastStep() (m train.Metrics, at time.Time) {
+	lines, at := r.newestMetrics()
+	_ = json.Unmarshal([]byte(lastLines(lines, 1)), &m) // There is no line before the first step.
+	return m, at
+}
+
+// newestMetrics returns the lines of the metrics file that a coordinator has written most recently, and when.
+func (r *rental) newestMetrics() (lines string, at time.Time) {
 	files, _ := filepath.Glob(r.path("h?", "tmp", "*", "private", "coordinator", "jobs", "*.jsonl"))
 	for _, file := range files {
 		info, err := os.Stat(file)
@@ -254,11 +261,11 @@ func (r *rental) lastStep() (m train.Metrics, at time.Time) {
 		}
 
 		text, _ := os.ReadFile(file)
-		if json.Unmarshal([]byte(lastLines(string(text), 1)), &m) == nil {
-			at = info.ModTime()
+		if json.Valid([]byte(lastLines(string(text), 1))) {
+			lines, at = string(text), info.ModTime()
 		}
 	}
-	return m, at
+	return lines, at
 }
 
 // awaitStepOn waits for a new step on so many nodes, and returns its number.
