@@ -50,6 +50,15 @@ func TestTheSideThatBeginsChanges(t *testing.T) {
 	}
 }
 
+func TestARatioHasItsMedianAndItsRange(t *testing.T) {
+	peer := usage{wall: 4}
+	all := pairs{{usage{wall: 5}, peer}, {usage{wall: 1}, peer}, {usage{wall: 2}, peer}}
+
+	if got, want := all.ratio(pair.share), "0.50 (0.25 to 1.25)"; got != want {
+		t.Errorf("got %s; want %s", got, want)
+	}
+}
+
 func TestAnAnswerCountsOnlyIfItIsTheSameAndComesTokenByToken(t *testing.T) {
 	for written, ok := range map[string]bool{
 		"A| b| c|\n": true, "A| b c\n": true, "A b| c|\n": false, "A| x| c|\n": false, "A| b|\n": false, "A| b| c| d": false,

@@ -51,7 +51,7 @@ func (j *jobs) fourBits(ctx context.Context, base string) (lines [][]string, err
 		path.Base(base),
 		all.cell("%.0f", func(p pair) float64 { return 1000 * p.ours.wall }),
 		all.cell("%.0f", func(p pair) float64 { return 1000 * p.theirs.wall }),
-		all.cell("%.2f", pair.share),
+		all.ratio(pair.share),
 	}}, nil
 }
 

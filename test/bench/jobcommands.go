@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	commandTitle = "the README's `train` command, end to end, s"
+	commandTitle = "`train` for the email classifier, from start to end, s"
 	chatTitle    = "`chat` with SmolLM2, tokens/s"
 )
 
-// command times the README's first "carillon train" command from start to end, and the same job in Hugging Face's
+// command times "carillon train" for the email classifier from start to end, and the same job in Hugging Face's
 // Trainer. An extra first run starts with an empty compilation cache, and is reported separately as "cold".
 func (j *jobs) command(ctx context.Context) ([][]string, error) {
 	// The dry run downloads the model and XLA, so that no measurement includes a download.
@@ -75,7 +75,7 @@ func wallTime(cmd *exec.Cmd) (usage, error) {
 func commandLines(all pairs, first usage) [][]string {
 	theirs := all.cell("%.1f", func(p pair) float64 { return p.theirs.wall })
 	return [][]string{
-		{commandTitle, all.cell("%.1f", func(p pair) float64 { return p.ours.wall }), theirs, all.cell("%.2f", pair.share)},
+		{commandTitle, all.cell("%.1f", func(p pair) float64 { return p.ours.wall }), theirs, all.ratio(pair.share)},
 		{
 			"the same, cold, s", fmt.Sprintf("%.1f", first.wall), theirs,
 			all.cell("%.2f", func(p pair) float64 { return first.wall / p.theirs.wall }),
@@ -161,6 +161,6 @@ func chatLine(all pairs, tokens float64) []string {
 		chatTitle,
 		all.cell("%.1f", func(p pair) float64 { return tokens / p.ours.wall }),
 		all.cell("%.1f", func(p pair) float64 { return tokens / p.theirs.wall }),
-		all.cell("%.2f", func(p pair) float64 { return 1 / p.share() }),
+		all.ratio(func(p pair) float64 { return 1 / p.share() }),
 	}
 }

@@ -235,11 +235,20 @@ func inTurns(n int, ours, theirs func(i int) (usage, error)) (all pairs, err err
 
 // cell returns the median of a figure over the pairs, for a table.
 func (all pairs) cell(format string, figure func(pair) float64) string {
-	var values []float64
+	return fmt.Sprintf(format, median(all.values(figure)))
+}
+
+// ratio returns the median of a ratio over the pairs and its range, for a table.
+func (all pairs) ratio(figure func(pair) float64) string {
+	values := all.values(figure)
+	return fmt.Sprintf("%.2f (%.2f to %.2f)", median(values), slices.Min(values), slices.Max(values))
+}
+
+func (all pairs) values(figure func(pair) float64) (values []float64) {
 	for _, p := range all {
 		values = append(values, figure(p))
 	}
-	return fmt.Sprintf(format, median(values))
+	return values
 }
 
 // share returns Carillon's wall time as a fraction of Python's.

@@ -21,15 +21,12 @@ type training struct {
 	window      uint64   // number of steps in one measurement
 	avx2        bool     // whether both sides are limited to AVX2
 
-	// script, if set, replaces jobsScript as the Python side. It runs with the interpreter that python5Env names.
+	// script, if set, replaces jobsScript as the Python side.
 	script string
 }
 
 // warmUpSteps is the number of initial steps that are not measured, because they allocate memory and fill caches.
 const warmUpSteps = 2
-
-// python5Env is the environment variable that names a Python with transformers 5, and the libraries that build on it.
-const python5Env = "CARILLON_PYTHON5"
 
 // maxISAEnv is the environment variable that limits Carillon's instruction set.
 const maxISAEnv = "CARILLON_MAX_ISA"
@@ -78,9 +75,6 @@ func (j *jobs) canMeasure(t training) error {
 	if slices.Contains(t.args, "") {
 		return notMeasured("no file with the data was named")
 	}
-	if t.script != "" && os.Getenv(python5Env) == "" {
-		return notMeasured(python5Env + " is not set")
-	}
 
 	if !t.avx2 {
 		return nil
@@ -104,7 +98,7 @@ func (j *jobs) canMeasure(t training) error {
 func (j *jobs) warmUp(ctx context.Context, t training, ours, theirs *pausableRun) (*trainerJob, error) {
 	script := trainerCommand(ctx, "steps", theirs.dir)
 	if t.script != "" {
-		script = exec.CommandContext(ctx, os.Getenv(python5Env), t.script, theirs.dir)
+		script = exec.CommandContext(ctx, os.Getenv(pythonEnv), t.script, theirs.dir)
 	}
 	input, err := script.StdinPipe()
 	if err != nil {
@@ -157,7 +151,7 @@ func (t training) line(all pairs) []string {
 		t.title,
 		all.cell("%.3f", func(p pair) float64 { return p.ours.wall }),
 		all.cell("%.3f", func(p pair) float64 { return p.theirs.wall }),
-		all.cell("%.2f", pair.share),
+		all.ratio(pair.share),
 		all.cell("%.2f", func(p pair) float64 { return p.ours.cpu / p.ours.wall }),
 		all.cell("%.2f", func(p pair) float64 { return p.theirs.cpu / p.theirs.wall }),
 	}
