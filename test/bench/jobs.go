@@ -53,23 +53,23 @@ func (j *jobs) stepRows() (rows []jobRow) {
 	search := []string{"recipes/data/helpdesk.jsonl", "--base", miniLM}
 
 	trainings := []training{
-		{name: "mails", title: "mails, MiniLM, LoRA", window: 5, args: mails},
+		{name: "mails", title: "emails, MiniLM, LoRA", window: 5, args: mails},
 		{name: "sms", title: "SMS, DistilBERT, LoRA", window: 2, args: []string{j.sms, "--base", "distilbert/distilbert-base-uncased"}},
-		{name: "modernbert", title: "mails, ModernBERT, LoRA", window: 1,
+		{name: "modernbert", title: "emails, ModernBERT, LoRA", window: 1,
 			args: []string{mails[0], "--base", "answerdotai/ModernBERT-base"}},
 		{name: "chats", title: "chats, SmolLM2, LoRA", window: 1, args: []string{"recipes/data/chats.jsonl", "--base", smolLM}},
 		{name: "experts", title: "chats, Granite 1B with experts, LoRA", window: 1,
 			args: []string{"recipes/data/chats.jsonl", "--base", granite}},
 		{name: "pairs", title: "DPO, SmolLM2, LoRA (TRL)", window: 1, args: []string{"recipes/preferences.yaml"}, script: trlScript},
 		{name: "sums", title: "GRPO, SmolLM2, LoRA (TRL)", window: 1, args: []string{"recipes/sums.yaml"}, script: trlScript},
-		{name: "mails-full", title: "mails, MiniLM, `full`", window: 5, args: full(mails...)},
+		{name: "mails-full", title: "emails, MiniLM, `full`", window: 5, args: full(mails...)},
 		{
-			name: "contracts-full", title: "contracts, T5 small, `full`", window: 1,
+			name: "contracts-full", title: "summaries, T5 small, `full`", window: 1,
 			args: full("recipes/data/contracts.jsonl", "--base", "google-t5/t5-small"),
 		},
 		{name: "search", title: "search, MiniLM, LoRA (sentence-transformers)", window: 2, args: search, script: sentencesScript},
 		{name: "search-full", title: "the same, `full`", window: 2, args: full(search...), script: sentencesScript},
-		{name: "mails-avx2", title: "mails, MiniLM, LoRA, AVX2 only on both sides", window: 5, args: mails, avx2: true},
+		{name: "mails-avx2", title: "emails, MiniLM, LoRA, AVX2 only on both sides", window: 5, args: mails, avx2: true},
 	}
 
 	for _, t := range trainings {
