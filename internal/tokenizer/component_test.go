@@ -1,6 +1,7 @@
 package tokenizer
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -27,13 +28,18 @@ func wordsOf(steps []preTokenizer, text string) []string {
 // The first row of testdata/parts.jsonl has texts. Each other row has a normalizer or a
 // pre-tokenizer, and for each text the normalized text or the words from the tokenizers
 // library, version 0.22.2.
-func TestComponentsMatchTheLibrary(t *testing.T) {
+func TestComponentsMatchTheLibrary(t *testing.T) { checkComponents(t, "testdata/parts.jsonl") }
+
+// checkComponents compares the components with a file in the format of testdata/parts.jsonl.
+func checkComponents(t *testing.T, path string) {
+	const maxReported = 5 // texts for each component
+
 	rows := readLines[struct {
 		Texts        []string   `json:"texts"`
 		Normalizer   *component `json:"normalizer"`
 		PreTokenizer *component `json:"pre_tokenizer"`
 		Want         [][]string `json:"want"`
-	}](t, "testdata/parts.jsonl")
+	}](t, path)
 
 	for _, row := range rows[1:] {
 		normalizers, err := newNormalizers(row.Normalizer.withRole("normalizer"))
@@ -47,6 +53,7 @@ func TestComponentsMatchTheLibrary(t *testing.T) {
 			continue
 		}
 
+		var wrong []string
 		for i, text := range rows[0].Texts {
 			var got []string
 			if row.Normalizer != nil {
@@ -64,8 +71,13 @@ func TestComponentsMatchTheLibrary(t *testing.T) {
 			}
 
 			if !slices.Equal(got, row.Want[i]) {
-				t.Errorf("%s%s: %q: %q, want %q", optionsOf(row.Normalizer), optionsOf(row.PreTokenizer), text, got, row.Want[i])
+				wrong = append(wrong, fmt.Sprintf("%+q: %+q, want %+q", text, got, row.Want[i]))
 			}
+		}
+
+		if len(wrong) > 0 {
+			t.Errorf("%s%s: %d texts differ:\n%s", optionsOf(row.Normalizer), optionsOf(row.PreTokenizer), len(wrong),
+				strings.Join(wrong[:min(len(wrong), maxReported)], "\n"))
 		}
 	}
 }

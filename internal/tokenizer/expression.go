@@ -35,7 +35,13 @@ func expression(expr string) (finder, error) {
 	}
 	re.MatchTimeout = maxMatchTime
 
+	usesCategories := categoryEscape.MatchString(translated)
+
 	return func(text string) [][]int {
+		if usesCategories {
+			text = textAs16(text)
+		}
+
 		found, err := re.FindAllStringIndex(text, -1)
 		if err != nil {
 			err = fmt.Errorf("the tokenizer's expression %.80q takes more than %v to find a word in %.80q", expr, maxMatchTime, text)
@@ -44,6 +50,9 @@ func expression(expr string) (finder, error) {
 		return found
 	}, nil
 }
+
+// categoryEscape matches the escapes of a translated expression whose meaning depends on the version of Unicode.
+var categoryEscape = regexp.MustCompile(`\\[pPdDbB]`)
 
 // sameInGoRegexp reports whether an expression means the same in Go's regexp as in Oniguruma: it has
 // only literal characters, repetitions and escaped punctuation.
@@ -121,8 +130,11 @@ func (t *translation) replace(n int, text string) {
 }
 
 // wordClass lists the characters of Oniguruma's \w, for use between brackets: Alphabetic, Mark, Decimal_Number and
-// Connector_Punctuation (https://www.unicode.org/reports/tr18/, annex C), and Latin-1's superscripts and fractions.
-const wordClass = `\p{L}\p{M}\p{Nd}\p{Nl}\p{Pc}Ⓐ-ⓩ🄰-🅉🅐-🅩🅰-🆉²³¹¼-¾`
+// Connector_Punctuation (https://www.unicode.org/reports/tr18/, annex C).
+const wordClass = `\p{L}\p{M}\p{Nd}\p{Nl}\p{Pc}Ⓐ-ⓩ🄰-🅉🅐-🅩🅰-🆉`
+
+// latin1Numbers are superscripts and fractions, which Oniguruma's \w matches only outside of brackets.
+const latin1Numbers = `²³¹¼-¾`
 
 // escape translates the escape sequence at the start of rest.
 func (t *translation) escape(rest string) error {
@@ -139,9 +151,9 @@ func (t *translation) escape(rest string) error {
 	case c == 'w' && t.depth > 0:
 		t.replace(2, wordClass)
 	case c == 'w':
-		t.replace(2, "["+wordClass+"]")
+		t.replace(2, "["+wordClass+latin1Numbers+"]")
 	case c == 'W' && t.depth == 0:
-		t.replace(2, "[^"+wordClass+"]")
+		t.replace(2, "[^"+wordClass+latin1Numbers+"]")
 	case isLiteral, isSameInBoth, isAnchor:
 		t.take(2)
 	default:

@@ -62,7 +62,7 @@ func readLines[T any](t testing.TB, path string) (all []T) {
 	defer f.Close()
 
 	lines := bufio.NewScanner(f)
-	lines.Buffer(nil, 1<<24)
+	lines.Buffer(nil, 1<<26)
 	for lines.Scan() {
 		var row T
 		if err := json.Unmarshal(lines.Bytes(), &row); err != nil {

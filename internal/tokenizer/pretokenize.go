@@ -157,9 +157,9 @@ func newDigits(p *component) (preTokenizer, error) {
 	}
 
 	if o.Individual {
-		return preTokenizer{nextWord: func(text string) int { return splitIsolated(text, isNumber) }}, nil
+		return preTokenizer{nextWord: func(text string) int { return splitIsolated(text, unicode.IsNumber) }}, nil
 	}
-	return preTokenizer{nextWord: func(text string) int { return splitContiguous(text, isNumber) }}, nil
+	return preTokenizer{nextWord: func(text string) int { return splitContiguous(text, unicode.IsNumber) }}, nil
 }
 
 // newPunctuation splits at punctuation marks.

@@ -48,16 +48,14 @@ func kindAt(text string) (kind, int) {
 
 func kindOf(r rune) kind {
 	switch {
+	case isNewer16(r):
+		return sign
 	case unicode.IsLetter(r):
 		return letter
 	case unicode.IsNumber(r):
 		return number
 	case unicode.IsSpace(r):
 		return space
-	case r >= 0x1c89 && unicode.Is(letters16, r):
-		return letter
-	case r >= 0x10d40 && unicode.Is(numbers16, r):
-		return number
 	}
 	return sign
 }

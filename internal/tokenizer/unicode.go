@@ -10,7 +10,7 @@ import (
 )
 
 // Each component of Hugging Face's tokenizers library follows its own Unicode version, whereas Go's tables follow
-// Unicode 15. This file emulates the library's versions, so that a model gets the ids that it was trained with.
+// Unicode 17. This file emulates the library's versions, so that a model gets the ids that it was trained with.
 
 // BERT's components use the character categories of Unicode 8. Newer characters are neither
 // punctuation, marks nor control characters. Few characters have changed their category since.
@@ -21,6 +21,7 @@ const (
 	syllabicsChi = 0x166D  // was punctuation, now a symbol
 	hanunooPamu  = 0x1734  // was a nonspacing mark, now a spacing one
 	sharadaSandi = 0x111C9 // was punctuation, now a nonspacing mark
+	ahomMedialRa = 0x1171E // was a nonspacing mark, now a spacing one
 
 	aliGaliBaluda      = 0x1885 // was a letter, now a nonspacing mark
 	aliGaliThreeBaluda = 0x1886 // was a letter, now a nonspacing mark
@@ -35,7 +36,7 @@ func isPunct8(r rune) bool {
 // isNonspacing8 reports whether r was a nonspacing mark in Unicode 8.
 func isNonspacing8(r rune) bool {
 	switch r {
-	case hanunooPamu:
+	case hanunooPamu, ahomMedialRa:
 		return true
 	case sharadaSandi, aliGaliBaluda, aliGaliThreeBaluda, javaneseKeret:
 		return false
@@ -93,32 +94,43 @@ func isMark9(r rune) bool {
 	return unicode.Is(unicode.M, r) && unicode.Is(assigned9, r)
 }
 
-// Regular expressions and Digits use Unicode 16 in the tokenizers library. These are the letters
-// and numbers that Go's tables of Unicode 15 lack. A newer Go will have them.
-var (
-	letters16 = &unicode.RangeTable{
-		R16: []unicode.Range16{
-			{Lo: 0x1c89, Hi: 0x1c8a, Stride: 1}, {Lo: 0xa7cb, Hi: 0xa7cd, Stride: 1}, {Lo: 0xa7da, Hi: 0xa7dc, Stride: 1},
-		},
-		R32: ranges32(0x105c0, 0x105f3, 0x10d4a, 0x10d65, 0x10d6f, 0x10d85, 0x10ec2, 0x10ec4, 0x11380, 0x11389, 0x1138b, 0x1138b,
-			0x1138e, 0x1138e, 0x11390, 0x113b5, 0x113b7, 0x113b7, 0x113d1, 0x113d1, 0x113d3, 0x113d3, 0x11bc0, 0x11be0, 0x13460, 0x143fa,
-			0x16100, 0x1611d, 0x16d40, 0x16d6c, 0x18cff, 0x18cff, 0x1e5d0, 0x1e5ed, 0x1e5f0, 0x1e5f0, 0x2ebf0, 0x2ee5d),
-	}
-	numbers16 = &unicode.RangeTable{
-		R32: ranges32(0x10d40, 0x10d49, 0x116d0, 0x116e3, 0x11bf0, 0x11bf9, 0x16130, 0x16139, 0x16d70, 0x16d79, 0x1ccf0, 0x1ccf9, 0x1e5f1,
-			0x1e5fa),
-	}
-)
+// Regular expressions use Unicode 16. Newer characters belong to no category.
 
-// ranges32 returns ranges from a list of their first and last characters.
-func ranges32(ends ...uint32) (list []unicode.Range32) {
-	for i := 0; i < len(ends); i += 2 {
-		list = append(list, unicode.Range32{Lo: ends[i], Hi: ends[i+1], Stride: 1})
+var assigned16 = rangetable.Assigned("16.0.0")
+
+// firstNewer16 is the lowest character that Unicode 16 lacks and Go's tables have.
+const firstNewer16 = 0x88F
+
+func isNewer16(r rune) bool { return r >= firstNewer16 && !unicode.Is(assigned16, r) }
+
+// as16 replaces a character whose category has changed since Unicode 16 with one that has the old category, and the same
+// length in UTF-8.
+func as16(r rune) rune {
+	switch {
+	case r == 'ʕ': // It was a lowercase letter, and now has no case.
+		return 'ʖ'
+	case !isNewer16(r):
+		return r
+	case r <= 0xFFFF:
+		return 0xFFFF // Noncharacters are never assigned.
 	}
-	return list
+	return 0x1FFFF
 }
 
-// isNumber reports whether r is a number in Unicode 16.
-func isNumber(r rune) bool {
-	return unicode.IsNumber(r) || (r >= 0x10d40 && unicode.Is(numbers16, r))
+// textAs16 applies as16 to a text. All offsets remain valid, because invalid UTF-8 is copied unchanged.
+func textAs16(text string) string {
+	var changed []byte
+	for at, r := range text {
+		if old := as16(r); old != r {
+			if changed == nil {
+				changed = []byte(text)
+			}
+			utf8.EncodeRune(changed[at:], old)
+		}
+	}
+
+	if changed == nil {
+		return text
+	}
+	return string(changed)
 }
