@@ -27,6 +27,10 @@ jobs:
           go-version-file: go.mod
           cache: false # The checks run as root, which has its own cache.
 
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -15,7 +15,7 @@ import random
 import re
 import subprocess
 import sys
-from typing import Callable
+from collections.abc import Callable
 from xml.etree import ElementTree
 
 import numpy as np

@@ -8,7 +8,7 @@ import pathlib
 import random
 import statistics
 import sys
-from typing import Callable
+from collections.abc import Callable
 
 from huggingface_hub import snapshot_download
 from safetensors.numpy import load_file, save_file

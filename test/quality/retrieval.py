@@ -8,7 +8,7 @@ import random
 import shutil
 import statistics
 import sys
-from typing import Callable
+from collections.abc import Callable
 
 from runs import Carillon, Results, read_records, write_records
 from tasks import MINILM

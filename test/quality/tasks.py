@@ -3,7 +3,7 @@ import csv
 import dataclasses
 import itertools
 import random
-from typing import Callable
+from collections.abc import Callable
 
 from runs import read_records
 
