@@ -46,7 +46,7 @@ linters:
             - "!${config-path}/nn/*.go"
             - "!${config-path}/model/*.go"
             - "!${config-path}/backend/*.go"
-            - "!${config-path}/internal/flash/*.go"
+            - "!${config-path}/internal/{flash,rawgraph}/*.go"
             - "!${config-path}/model/{cost,devicechecksum,devicequant,devicestate,precision,sentence}/*.go"
             - "!${config-path}/backend/{backendtest,fakegpu,offload,xlaplugin}/*.go"
             - "!${config-path}/test/accelerators/*.go"

@@ -13,7 +13,7 @@ lint: ## run gofmt, go vet and the linters of .golangci.yml
 	.ci/lint
 
 vulncheck: ## look for known vulnerabilities in the code that the program calls (needs Go's online database)
-	go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./cmd/...
+	go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./cmd/...
 
 check: ## run what CI runs on each commit; STAGES=all adds the nightly stages, and STAGES="lint race" chooses some
 	.ci/run $(STAGES)
@@ -38,7 +38,7 @@ bench: ## take a measurement, such as SUITE=jobs; without SUITE, list them
 quality: ## train on the real datasets in DATA, and compare with Trainer, SetFit and the baselines; QUICK=1 runs fewer
 	@test/quality/run
 
-docs: ## build the documentation site into out/docs/site (needs Python 3.11)
+docs: ## build the documentation site into out/docs/site (needs Python 3.15)
 	test -x out/docs/venv/bin/pip || python3 -m venv out/docs/venv
 	out/docs/venv/bin/pip install --quiet --requirement docs/site/requirements.txt
 	out/docs/venv/bin/python docs/site/build.py

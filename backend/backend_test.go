@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gomlx/gomlx/core/autodiff"
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
@@ -76,7 +77,7 @@ func gradientHash(be *backend.Backend) (string, error) {
 
 	e, err := NewExec(be.Compute(), func(x, w *Node) []*Node {
 		y := MatMul(Tanh(MatMul(x, w)), w)
-		return Gradient(ReduceAllSum(Mul(y, Sin(y))), x, w)
+		return autodiff.Gradient(ReduceAllSum(Mul(y, Sin(y))), x, w)
 	})
 	if err != nil {
 		return "", err
@@ -136,6 +137,15 @@ func TestBitsDoNotDependOnTheEnvironment_XLA(t *testing.T) {
 			t.Errorf("standard output is %q, want nothing", stdout)
 		}
 	})
+}
+
+func TestTheGoBackendRejectsVariablesThatChooseItsKernels(t *testing.T) {
+	t.Setenv("GOMLX_GO_NOSIMD_KC", "64")
+
+	_, err := backend.Open(t.Context(), backend.Options{Name: backend.Go})
+	if err == nil || !strings.Contains(err.Error(), "unset GOMLX_GO_NOSIMD_KC") {
+		t.Errorf("got %v, want an error that names the variable", err)
+	}
 }
 
 // XLA uses the configured number of threads. Otherwise the test above would prove nothing.

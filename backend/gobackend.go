@@ -1,10 +1,9 @@
 package backend
 
 import (
-	"errors"
 	"fmt"
 	"os"
-	"reflect"
+	"strings"
 	"sync"
 
 	"carillon/backend/fakegpu"
@@ -18,12 +17,15 @@ import (
 // touched, so they take no physical memory.
 var ballast = sync.OnceValue(func() []byte { return make([]byte, 32<<20) })
 
-// openGo opens GoMLX's Go backend with an unlimited pool of workers.
-//
-// The default pool deadlocks on small machines: each node of the graph holds a slot, and a
-// matmul waits for another slot while all are taken. The results do not depend on
-// the limit.
+// goOptions keeps the Go backend from measuring the memory's bandwidth, which allocates up to 512 MiB and writes to the
+// user's cache.
+const goOptions = "no_probe"
+
+// openGo opens GoMLX's Go backend.
 func openGo(o Options, why string) (*Backend, error) {
+	if err := checkGoEnvironment(os.Environ()); err != nil {
+		return nil, err
+	}
 	ballast()
 
 	openMu.Lock()
@@ -32,37 +34,28 @@ func openGo(o Options, why string) (*Backend, error) {
 		return nil, err
 	}
 
-	be, err := gobackend.New("")
+	be, err := gobackend.New(goOptions)
 	if err != nil {
 		return nil, fmt.Errorf("open the go backend: %w", err)
 	}
-	if err := unlimitWorkers(be); err != nil {
-		return nil, fmt.Errorf("open the go backend: %w", err)
-	}
-
 	return &Backend{compute: be, choice: Choice{Kind: Go, Name: Go, Why: why}}, nil
 }
 
-// unlimitWorkers removes the limit on the Go backend's workers. The option parallelism=-1 does the same, but
-// prints a line on standard output. Reflection is needed because the backend's type is in an internal package.
-func unlimitWorkers(be compute.Backend) error {
-	workers := reflect.Indirect(reflect.ValueOf(be)).FieldByName("Workers")
-	if !workers.IsValid() {
-		return errors.New("this version of GoMLX's Go backend has no pool named Workers")
+// checkGoEnvironment rejects the variables that choose the Go backend's kernels and block sizes. GoMLX reads them when the
+// program starts, so it is too late to override them.
+func checkGoEnvironment(environ []string) error {
+	for _, entry := range environ {
+		if name, value, _ := strings.Cut(entry, "="); strings.HasPrefix(name, "GOMLX_GO_") && value != "" {
+			return fmt.Errorf("the environment has %s, which can change the results of the go backend; unset %s", entry, name)
+		}
 	}
-	pool, ok := workers.Interface().(interface{ SetMaxParallelism(int) })
-	if !ok {
-		return errors.New("this version of GoMLX's Go backend has no SetMaxParallelism")
-	}
-
-	pool.SetMaxParallelism(-1)
 	return nil
 }
 
 // ForGraphs returns a backend for building graphs that never run. It is always available, and accepts the
 // operations of a GPU, such as flash attention.
 func ForGraphs() (compute.Backend, error) {
-	be, err := gobackend.New("")
+	be, err := gobackend.New(goOptions)
 	if err != nil {
 		return nil, fmt.Errorf("open the go backend: %w", err)
 	}

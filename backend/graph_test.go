@@ -11,6 +11,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/backend"
+	"carillon/internal/rawgraph"
 	"carillon/job/rng"
 )
 
@@ -51,9 +52,9 @@ func compile(t *testing.T, be *backend.Backend, build func([]*Node) []*Node, inp
 	}
 
 	return func() (all [][]float32) {
-		outputs, err := g.Executable().Execute(buffers, nil, 0)
+		outputs, err := rawgraph.Of(g).Executable().Execute(buffers, nil, 0)
 		for i, b := range outputs {
-			all = append(all, make([]float32, g.Executable().Outputs()[i].Size()))
+			all = append(all, make([]float32, rawgraph.Of(g).Executable().Outputs()[i].Size()))
 			err = errors.Join(err, b.ToFlatData(all[i]), b.Finalize())
 		}
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/gomlx/gomlx/core/graph"
 
 	"carillon/backend/kernels"
+	"carillon/internal/rawgraph"
 )
 
 // ordered wraps XLA's CPU backend. It hands float32 matmuls and sums to package kernels, which adds in a defined
@@ -30,7 +31,7 @@ func (o ordered) Builder(name string) compute.Builder {
 // the matmuls of a short text.
 func (ordered) UseExpansionKernel(y, codes, scales, levels *graph.Node) error {
 	operands := []compute.Value{valueOf(codes), valueOf(scales), valueOf(levels)}
-	y.Graph().AttachState(expansionKey{result: y}, operands)
+	rawgraph.Of(y.Graph()).AttachState(expansionKey{result: y}, operands)
 	return replace(valueOf(y), kernels.Expansion(y.Shape().Dim(0)), operands...)
 }
 
@@ -61,7 +62,7 @@ func storedForm(w *graph.Node) []compute.Value {
 		blocks = blocks.Inputs()[0]
 	}
 
-	operands, isExpanded := w.Graph().State(expansionKey{result: blocks}).([]compute.Value)
+	operands, isExpanded := rawgraph.Of(w.Graph()).State(expansionKey{result: blocks}).([]compute.Value)
 	if isExpanded && w.Shape().Dim(-1)%blocks.Shape().Dim(-1) == 0 {
 		return operands
 	}

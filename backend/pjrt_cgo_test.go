@@ -13,6 +13,7 @@ import (
 
 	"carillon/backend"
 	"carillon/backend/backendtest"
+	"carillon/internal/rawgraph"
 )
 
 // The second time, a program comes from the cache, and computes the same.
@@ -54,8 +55,8 @@ func testProgramsAreShared(t *testing.T, be *backend.Backend) {
 	if n := backend.ProgramsInMemory() - before; n != 1 {
 		t.Errorf("%d programs are in memory, want 1", n)
 	}
-	if id := be.ProgramID(first.Executable()); id == 0 || id != be.ProgramID(second.Executable()) {
-		t.Errorf("the equal programs have the numbers %d and %d", id, be.ProgramID(second.Executable()))
+	if id := be.ProgramID(rawgraph.Of(first).Executable()); id == 0 || id != be.ProgramID(rawgraph.Of(second).Executable()) {
+		t.Errorf("the equal programs have the numbers %d and %d", id, be.ProgramID(rawgraph.Of(second).Executable()))
 	}
 
 	first.Finalize()
@@ -94,7 +95,7 @@ func run(t *testing.T, be *backend.Backend, g *Graph) []float32 {
 	}
 	defer in.Finalize()
 
-	out, err := g.Executable().Execute([]compute.Buffer{in}, nil, 0)
+	out, err := rawgraph.Of(g).Executable().Execute([]compute.Buffer{in}, nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 
 	"carillon/backend/nvidia"
 	"carillon/backend/offload"
+	"carillon/internal/flash"
 )
 
 // noXLA returns nil: this build has XLA.
@@ -74,7 +75,7 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 	if be.NumDevices() == 0 {
 		return nil, fmt.Errorf("open %s: it finds no device", path)
 	}
-	multiplyAsOnCUDA(be)
+	treatAsCUDA(be)
 
 	// deviceNumbers holds the machine's number for each device of the PJRT client. It differs from the client's index if
 	// only some of the GPUs were selected.
@@ -120,12 +121,15 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 // precision, and disable buffers that are shared with the host. Without them, go-xla would guess both from the path.
 const deviceOptions = ",tf32=false,shared_buffers=false"
 
-// multiplyAsOnCUDA renames the plugin to "cuda", because only then does go-xla request the highest precision for
+// treatAsCUDA renames the plugin to "cuda", because only then does go-xla request the highest precision for
 // matmuls. Otherwise float32 matmuls keep the default precision, which is bfloat16 on a TPU, and bfloat16 matmuls
 // get an algorithm that the TPU compiler rejects. The name also turns off go-xla's workarounds for the CPU.
-func multiplyAsOnCUDA(be *xla.Backend) {
+//
+// go-xla has chosen the capabilities by the old name, so flash attention is added to them.
+func treatAsCUDA(be *xla.Backend) {
 	p := *field[*pjrt.Plugin](be, "plugin")
 	*field[string](p, "name") = CUDA
+	*field[compute.Capabilities](be, "capabilities") = flash.AddTo(be.Capabilities())
 }
 
 // Absent returns a go-xla backend for a device that the machine does not have, and loads no plugin. The backend builds
@@ -135,7 +139,7 @@ func Absent() compute.Backend {
 	*field[*pjrt.Plugin](be, "plugin") = &pjrt.Plugin{}
 	*field[int](be, "numDevices") = 1
 	*field[compute.Capabilities](be, "capabilities") = xla.Capabilities.Clone()
-	multiplyAsOnCUDA(be)
+	treatAsCUDA(be)
 	return be
 }
 

@@ -123,4 +123,8 @@ func Alias(parameter *graph.Node, output int) bool {
 }
 
 // valueOf returns the compute.Value that a GoMLX node wraps.
-func valueOf(x *graph.Node) compute.Value { return (*field[[]compute.Value](x, "outputOps"))[0] }
+func valueOf(x *graph.Node) compute.Value {
+	impl := fieldValue(reflect.ValueOf(x), "impl") // Its type is in an internal package.
+	node := reflect.NewAt(impl.Type().Elem(), impl.UnsafePointer()).Interface()
+	return (*field[[]compute.Value](node, "outputOps"))[0]
+}

@@ -4,6 +4,7 @@ import (
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
+	"github.com/gomlx/gomlx/core/autodiff"
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/internal/flash"
@@ -52,7 +53,7 @@ func withGradients(attention func(q, k, v *Node, scale float64) *Node) func(q, k
 	return func(q, k, v, dy *Node) []*Node {
 		heads := func(x *Node) *Node { return Reshape(x, flashRows, -1, flashLen, flashWidth) }
 		y := attention(heads(q), heads(k), heads(v), 0.25)
-		return append([]*Node{y}, Gradient(ReduceAllSum(Mul(y, heads(dy))), q, k, v)...)
+		return append([]*Node{y}, autodiff.Gradient(ReduceAllSum(Mul(y, heads(dy))), q, k, v)...)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/gomlx/core/autodiff"
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
@@ -71,7 +72,7 @@ func probeGraph(ids, table, q, w *Node) []*Node {
 	loss := Neg(ReduceAllMean(ReduceSum(Mul(hits, logits), -1)))
 
 	outputs := []*Node{loss, attention, ReduceMax(h, 1), ConvertDType(half, dtypes.Float32)}
-	return append(outputs, Gradient(loss, table, q, w)...)
+	return append(outputs, autodiff.Gradient(loss, table, q, w)...)
 }
 
 // probeInputs returns the inputs of the probe graph, which are the same on every machine.

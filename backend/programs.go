@@ -7,6 +7,8 @@ import (
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/internal/rawgraph"
 )
 
 // Programs runs small graphs on buffers. It compiles each on first use, and is safe for concurrent use.
@@ -35,7 +37,7 @@ func (p *Programs) Run(name string, inputs []compute.Buffer, build func(g *Graph
 	if err != nil {
 		return nil, fmt.Errorf("compile %s: %w", name, err)
 	}
-	return g.Executable().Execute(inputs, nil, 0)
+	return rawgraph.Of(g).Executable().Execute(inputs, nil, 0)
 }
 
 func (p *Programs) graph(name string, inputs []compute.Buffer, build func(*Graph, []*Node) []*Node) (*Graph, error) {

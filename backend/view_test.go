@@ -14,6 +14,7 @@ import (
 	"carillon/backend"
 	"carillon/backend/backendtest"
 	"carillon/internal/floatbytes"
+	"carillon/internal/rawgraph"
 )
 
 // XLA on the CPU computes with numbers in a file that is mapped for reading only.
@@ -46,7 +47,7 @@ func TestComputesWithMemoryThatIsThere_XLA(t *testing.T) {
 	defer g.Finalize()
 
 	for range 3 {
-		out, err := g.Executable().Execute([]compute.Buffer{view}, nil, 0)
+		out, err := rawgraph.Of(g).Executable().Execute([]compute.Buffer{view}, nil, 0)
 		if err != nil {
 			t.Fatal(err)
 		}

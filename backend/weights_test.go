@@ -10,6 +10,7 @@ import (
 
 	"carillon/backend"
 	"carillon/backend/backendtest"
+	"carillon/internal/rawgraph"
 )
 
 // XNNPACK, inside XLA's CPU plugin, caches the right-hand matrix of a matmul by its
@@ -29,7 +30,7 @@ func TestAProductUsesNewNumbersAtAnOldAddress_XLA(t *testing.T) {
 		for i := range 20 {
 			want := float32(i + 1)
 			weights := upload(t, be, w, want)
-			out, err := g.Executable().Execute([]compute.Buffer{ones, weights}, nil, 0)
+			out, err := rawgraph.Of(g).Executable().Execute([]compute.Buffer{ones, weights}, nil, 0)
 			if err != nil {
 				t.Fatal(err)
 			}

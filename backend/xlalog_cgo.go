@@ -32,7 +32,7 @@ import (
 	"sync"
 )
 
-// logLevelEnv is the environment variable with the lowest severity that XLA logs. go-xla sets it to 3, fatal, if it is not set.
+// logLevelEnv is the environment variable with the lowest severity that XLA logs.
 const logLevelEnv = "TF_CPP_MIN_LOG_LEVEL"
 
 // These are values of logLevelEnv.
@@ -40,6 +40,13 @@ const (
 	logLevelError = "2"
 	logLevelFatal = "3"
 )
+
+// A plugin reads the level once, when it is loaded. Unless the user has chosen one, XLA logs only fatal errors.
+func init() {
+	if os.Getenv(logLevelEnv) == "" {
+		_ = os.Setenv(logLevelEnv, logLevelFatal) // Setenv fails only for an invalid name.
+	}
+}
 
 // pluginLog receives the errors that the plugins of this process log.
 var pluginLog = &xlaLog{}

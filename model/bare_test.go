@@ -8,6 +8,7 @@ import (
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
+	"github.com/gomlx/gomlx/core/autodiff"
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
@@ -58,7 +59,7 @@ func newBare(t testing.TB, be compute.Backend, b bareGPT) *bareGPT {
 		for k, at := range trained {
 			wrt[k] = in[at]
 		}
-		return append([]*Node{loss}, Gradient(loss, wrt...)...)
+		return append([]*Node{loss}, autodiff.Gradient(loss, wrt...)...)
 	})
 	if err != nil {
 		t.Fatal(err)

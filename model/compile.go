@@ -12,6 +12,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/backend"
+	"carillon/internal/rawgraph"
 	"carillon/nn"
 )
 
@@ -170,7 +171,7 @@ func (c *programCache) compile(key unitKey, v values[compute.Buffer]) (*program,
 		if err := g.Compile(c.session.build(g, key, inputShapes, p)...); err != nil {
 			return err
 		}
-		p.executable = g.Executable()
+		p.executable = rawgraph.Of(g).Executable()
 		return nil
 	})
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/gomlx/core/autodiff"
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
@@ -106,7 +107,7 @@ func TestNoVocabularySizeCallsTheCLibrary_XLA(t *testing.T) {
 	MustNewExec(backendtest.XLA(t).Compute(), func(in []*Node) (out []*Node) {
 		for _, x := range in {
 			loss := objectives.CrossEntropy(x, ConvertDType(ZerosLike(ReduceMax(x, 1)), dtypes.Int32), nil)
-			out = append(out, loss, Gradient(loss, x)[0])
+			out = append(out, loss, autodiff.Gradient(loss, x)[0])
 		}
 		return out
 	}).MustCall(logits...)

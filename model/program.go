@@ -7,6 +7,7 @@ import (
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
+	"github.com/gomlx/gomlx/core/autodiff"
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/backend"
@@ -305,7 +306,7 @@ func (b *unitGraph) gradientNodes(outputs []*Node, v values[*Node]) (all []*Node
 		formatters = append(formatters, format)
 	}
 
-	grads := Gradient(objective, wrt...)
+	grads := autodiff.Gradient(objective, wrt...)
 
 	// The first input holds the hidden states. The others, such as the encoder's output, are read by every block of
 	// the stack, so add this block's gradient to the sum over the later blocks, which arrives in v.dy.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
+	"github.com/gomlx/gomlx/core/autodiff"
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
@@ -59,7 +60,7 @@ func TestBlockwiseEqualsDenseAttention(t *testing.T) {
 
 				results := func(y *Node) []*Node {
 					y = masked(Reshape(GreaterThan(mask, ZerosLike(mask)), 2, 1, length, 1), y) // Nothing reads the output for padding.
-					return append(Gradient(ReduceAllSum(Mul(y, wave(6, length, 1.1))), q, k, v), y)
+					return append(autodiff.Gradient(ReduceAllSum(Mul(y, wave(6, length, 1.1))), q, k, v), y)
 				}
 				return append(results(inBlocks.apply(q, k, v)), results(dense(p, s, q, k, v, scores))...)
 			})

@@ -4,6 +4,7 @@ import (
 	"math"
 	"testing"
 
+	"github.com/gomlx/gomlx/core/autodiff"
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
@@ -44,7 +45,7 @@ func TestDeltaRuleInChunks(t *testing.T) {
 				}
 
 				difference := Sub(got, Concatenate(want, 2))
-				return Add(ReduceAllMax(Abs(difference)), ReduceAllMax(Abs(Gradient(ReduceAllSum(difference), x)[0])))
+				return Add(ReduceAllMax(Abs(difference)), ReduceAllMax(Abs(autodiff.Gradient(ReduceAllSum(difference), x)[0])))
 			}).Call(values)
 			if err != nil {
 				t.Fatal(err)

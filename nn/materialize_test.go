@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/gomlx/gomlx/core/autodiff"
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
@@ -18,7 +19,7 @@ func TestMaterializeChangesNoBit_XLA(t *testing.T) {
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		exec := MustNewExec(be.Compute(), func(key, x *Node) []*Node {
 			y := materialize(NewParams(key.Graph(), noMethod{}, nil, key), x)
-			return []*Node{y, Gradient(ReduceAllSum(Mul(y, StopGradient(x))), x)[0]}
+			return []*Node{y, autodiff.Gradient(ReduceAllSum(Mul(y, StopGradient(x))), x)[0]}
 		})
 
 		for on := range uint32(2) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
+	"github.com/gomlx/gomlx/core/autodiff"
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
@@ -145,7 +146,7 @@ func TestHandWrittenGradientsAreDerivatives(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			exec := MustNewExec(backendtest.Go(t).Compute(), func(x *Node) []*Node {
 				y := f(x)
-				return []*Node{y, Gradient(y, x)[0]}
+				return []*Node{y, autodiff.Gradient(y, x)[0]}
 			})
 			checkDerivative(t, exec, 2*3*12)
 		})

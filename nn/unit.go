@@ -7,6 +7,8 @@ import (
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/internal/rawgraph"
 )
 
 // A Unit is a part of a model's graph that is compiled as a separate program. It is either one transformer block,
@@ -42,7 +44,7 @@ type UnitBuilder struct {
 // outputs. A block returns its hidden states, a unit before a stack returns the inputs of that stack, and the last
 // unit returns the results of build.
 func (u *UnitBuilder) Build(p Params, build func() []*Node) (outputs []*Node) {
-	p.b.graph.AttachState(unitKey{}, u)
+	rawgraph.Of(p.b.graph).AttachState(unitKey{}, u)
 	p.b.unit = u
 	u.stack = u.First
 	u.others = map[*Node]bool{}
@@ -123,7 +125,7 @@ type unitKey struct{}
 // Keep marks x as expensive to compute, and returns it. A unit's forward program can save such values, and its
 // backward program then takes them as inputs instead of recomputing them.
 func Keep(x *Node) *Node {
-	u, ok := x.Graph().State(unitKey{}).(*UnitBuilder)
+	u, ok := rawgraph.Of(x.Graph()).State(unitKey{}).(*UnitBuilder)
 	switch {
 	case !ok || !u.active:
 		return x

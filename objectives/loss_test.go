@@ -4,6 +4,7 @@ import (
 	"math"
 	"testing"
 
+	"github.com/gomlx/gomlx/core/autodiff"
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 	"gonum.org/v1/gonum/floats"
@@ -73,7 +74,7 @@ func checkRows(
 	t.Helper()
 	out, err := CallOnceN(be.Compute(), func(x, target *Node) []*Node {
 		y := loss(x, target)
-		return []*Node{y, Gradient(y, x)[0]}
+		return []*Node{y, autodiff.Gradient(y, x)[0]}
 	}, x, target)
 	if err != nil {
 		t.Fatal(err)

@@ -15,6 +15,8 @@ import (
 
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/shapes"
+
+	"carillon/internal/flash"
 )
 
 // device is a fake GPU. It keeps its own count of the memory in use, so that a mistake in the accounting of package
@@ -71,6 +73,8 @@ func (d *device) allocate(bytes int64) error {
 }
 
 func (d *device) HasSharedBuffers() bool { return false }
+
+func (d *device) Capabilities() compute.Capabilities { return flash.AddTo(d.Backend.Capabilities()) }
 
 func (d *device) BufferFromFlatData(number compute.DeviceNum, flat any, shape shapes.Shape) (compute.Buffer, error) {
 	b, err := d.newBuffer(number, flat, shape)

@@ -2,7 +2,9 @@
 
 package kernels
 
-// #cgo CFLAGS: -O3 -fno-fast-math
+// The kernels are C23. Its older name, 2x, also works in the cross compilers of Linux distributions.
+
+// #cgo CFLAGS: -std=gnu2x -O3 -fno-fast-math
 // #include "kernels.h"
 import "C"
 

@@ -1,9 +1,12 @@
 package bounded
 
 import (
+	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"reflect"
 )
@@ -37,7 +40,7 @@ func Unmarshal(data []byte, v any) error {
 	var kind *json.UnmarshalTypeError
 	switch {
 	case errors.As(err, &syntax):
-		if int(syntax.Offset) >= len(data) {
+		if isTruncated(data) {
 			return fmt.Errorf("truncated: the JSON is incomplete after %d bytes", len(data))
 		}
 		return fmt.Errorf("byte %d: %w", syntax.Offset, err)
@@ -47,6 +50,12 @@ func Unmarshal(data []byte, v any) error {
 		return fmt.Errorf("byte %d: field %q is a JSON %s, expected %s", kind.Offset, kind.Field, kind.Value, DescribeJSONType(kind.Type))
 	}
 	return err
+}
+
+// isTruncated reports whether data ends before its first JSON value does.
+func isTruncated(data []byte) bool {
+	err := jsontext.NewDecoder(bytes.NewReader(data), json.DefaultOptionsV1()).SkipValue()
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
 // DescribeJSONType describes the JSON value for a Go type.

@@ -5,15 +5,36 @@ import (
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
 	. "github.com/gomlx/gomlx/core/graph"
+	"github.com/gomlx/gomlx/ml/nn"
+	"github.com/gomlx/gomlx/support/exceptions"
 )
+
+// AddTo returns a copy of a backend's capabilities that includes flash attention and its gradient.
+func AddTo(c compute.Capabilities) compute.Capabilities {
+	c = c.Clone()
+	c.Operations[compute.OpTypeFusedScaledDotProductAttention] = true
+	c.Operations[compute.OpTypeFusedScaledDotProductAttentionVJP] = true
+	return c
+}
 
 // Attention computes causal self-attention with cuDNN, in bfloat16. The scores [T, T] are never in memory (Dao
 // et al., 2022, https://arxiv.org/abs/2205.14135). q is [B, H, T, hd], and k and v are [B, KV, T, hd], for B rows,
 // H query heads, KV key/value heads, T tokens and a head dimension of hd.
+//
+// It panics, like other graph functions, if the backend lacks flash attention or its gradient. GoMLX would silently use
+// plain attention, which has other bits and needs more memory than was predicted.
 func Attention(q, k, v *Node, scale float64) *Node {
 	half := func(x *Node) *Node { return ConvertDType(RepeatHeads(x, q.Shape().Dim(1)), dtypes.BFloat16) }
-	y, _ := BackendFusedScaledDotProductAttention(half(q), half(k), half(v), compute.AttentionAxesLayoutBHSD,
-		&compute.ScaledDotProductAttentionConfig{Causal: true, Scale: scale})
+	y := nn.FusedScaledDotProductAttention(half(q), half(k), half(v), compute.AttentionAxesLayoutBHSD,
+		&nn.FusedSDPAConfig{Causal: true, Scale: scale})
+
+	// The fused operation has several outputs, and y selects the first.
+	isFused := y.Inputs()[0].Type() == NodeTypeFusedScaledDotProductAttention
+	hasGradient := q.Graph().Backend().Capabilities().Operations[compute.OpTypeFusedScaledDotProductAttentionVJP]
+	if !isFused || !hasGradient {
+		exceptions.Panicf("the backend does not support flash attention for queries of shape %s", q.Shape())
+	}
+
 	return ConvertDType(y, dtypes.Float32)
 }
 

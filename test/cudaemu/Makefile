@@ -10,7 +10,7 @@ SMI_OBJECTS := $(addprefix $(OUT)/obj/,nvidia-smi.o machine.o ledger.o log.o)
 LIBRARIES := $(addprefix $(OUT)/lib/,libcuda.so.1 libcudart.so.13 libcublas.so.13 libcublasLt.so.13 libcudnn.so.9 libnvidia-ml.so.1)
 
 # The compiler must not fuse a product with a sum, because that would change the bits.
-FLAGS := -std=gnu++20 -Wall -fPIC -fvisibility=hidden -fno-strict-aliasing -ffp-contract=off -fno-math-errno -fno-trapping-math
+FLAGS := -std=gnu++23 -Wall -fPIC -fvisibility=hidden -fno-strict-aliasing -ffp-contract=off -fno-math-errno -fno-trapping-math
 
 # Only the code that computes is worth the optimizer's time. It is built for this machine's processor.
 OPTIMIZE := -O0
