@@ -17,9 +17,16 @@ import (
 // touched, so they take no physical memory.
 var ballast = sync.OnceValue(func() []byte { return make([]byte, 32<<20) })
 
-// goOptions keeps the Go backend from measuring the memory's bandwidth, which allocates up to 512 MiB and writes to the
-// user's cache.
-const goOptions = "no_probe"
+// goOptions are the options of the Go backend.
+//
+// intra_call_parallelism=1 runs each program on one core. With more, the backend chooses a matmul's kernel by the number of
+// cores that are free at that moment, and its kernels add in different orders.
+//
+// no_probe keeps it from measuring the memory's bandwidth, which allocates up to 512 MiB and writes to the user's cache.
+const goOptions = "intra_call_parallelism=1,no_probe"
+
+// noPinning keeps the Go backend from pinning its caller to the first core, which all nodes of a machine would then share.
+var noPinning = setting{name: "GOMLX_GO_PIN_WORKERS", value: "false"}
 
 // openGo opens GoMLX's Go backend.
 func openGo(o Options, why string) (*Backend, error) {
@@ -30,7 +37,7 @@ func openGo(o Options, why string) (*Backend, error) {
 
 	openMu.Lock()
 	defer openMu.Unlock()
-	if err := setEnvironment(settings(o.Threads, os.Environ()), o.Log); err != nil {
+	if err := setEnvironment(append(settings(o.Threads, os.Environ()), noPinning), o.Log); err != nil {
 		return nil, err
 	}
 
@@ -45,7 +52,10 @@ func openGo(o Options, why string) (*Backend, error) {
 // program starts, so it is too late to override them.
 func checkGoEnvironment(environ []string) error {
 	for _, entry := range environ {
-		if name, value, _ := strings.Cut(entry, "="); strings.HasPrefix(name, "GOMLX_GO_") && value != "" {
+		name, value, _ := strings.Cut(entry, "=")
+		isOverridden := strings.TrimSuffix(name, appliedSuffix) == noPinning.name
+
+		if strings.HasPrefix(name, "GOMLX_GO_") && value != "" && !isOverridden {
 			return fmt.Errorf("the environment has %s, which can change the results of the go backend; unset %s", entry, name)
 		}
 	}
