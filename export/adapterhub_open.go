@@ -44,7 +44,7 @@ func openHub(dir string, config []byte) (AdapterInfo, []safetensors.Tensor, erro
 // parseHub reads AdapterHub's adapter_config.json.
 func parseHub(data []byte) (c hubConfig, info AdapterInfo, err error) {
 	c.Config = &bottleneckConfig{OriginalLNAfter: true, ResidualBeforeLN: true, Scaling: scaling{number: 1}} // AdapterHub's defaults
-	if err := json.Unmarshal(data, &c); err != nil {
+	if err := bounded.Unmarshal(data, &c); err != nil {
 		return c, info, err
 	}
 
@@ -81,7 +81,7 @@ func checkBottleneckKeys(data []byte) error {
 	}
 
 	var c struct{ Config map[string]json.RawMessage }
-	if err := json.Unmarshal(data, &c); err != nil {
+	if err := bounded.Unmarshal(data, &c); err != nil {
 		return err
 	}
 
@@ -180,7 +180,7 @@ func parseHubHead(data []byte) (map[string]int, error) {
 		Config json.RawMessage `json:"config"`
 		Labels map[string]int  `json:"label2id"`
 	}
-	if err := json.Unmarshal(data, &c); err != nil {
+	if err := bounded.Unmarshal(data, &c); err != nil {
 		return nil, err
 	}
 	if !emptyValues[string(c.Config)] {

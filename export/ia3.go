@@ -1,11 +1,11 @@
 package export
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
 
+	"carillon/internal/bounded"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/methods"
@@ -101,7 +101,7 @@ func (a AdapterInfo) ia3Targets(tensors []safetensors.Tensor) (outputs, inputs [
 // parseIA3 reads adapter_config.json of an IA3 adapter.
 func parseIA3(data []byte) (info AdapterInfo, err error) {
 	var c ia3Config
-	if err := json.Unmarshal(data, &c); err != nil {
+	if err := bounded.Unmarshal(data, &c); err != nil {
 		return info, err
 	}
 

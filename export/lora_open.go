@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/internal/bounded"
 	"carillon/job"
 	"carillon/methods"
 )
@@ -42,7 +43,7 @@ func parseLoRA(data []byte) (AdapterInfo, error) {
 	}
 
 	c := loraConfig{R: 8, LoRAAlpha: 8, Bias: "none"} // PEFT's defaults
-	if err := json.Unmarshal(data, &c); err != nil {
+	if err := bounded.Unmarshal(data, &c); err != nil {
 		return AdapterInfo{}, err
 	}
 	return c.info()

@@ -2,11 +2,11 @@ package export
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
 
+	"carillon/internal/bounded"
 	"carillon/internal/safetensors"
 	"carillon/internal/strictmath"
 	"carillon/job"
@@ -251,7 +251,7 @@ func checkSoftPrompt(a AdapterInfo, tensors []safetensors.Tensor) error {
 // the projection network.
 func parseSoftPrompt(data []byte) (info AdapterInfo, err error) {
 	var c softConfig
-	if err := json.Unmarshal(data, &c); err != nil {
+	if err := bounded.Unmarshal(data, &c); err != nil {
 		return info, err
 	}
 

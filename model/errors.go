@@ -4,9 +4,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"reflect"
 
 	"github.com/gomlx/gomlx/support/exceptions"
+
+	"carillon/internal/bounded"
 )
 
 // configError describes an error in the JSON of a config.json without naming Go types. The caller adds the
@@ -21,24 +22,7 @@ func configError(err error) error {
 	case typeError.Field == "":
 		return fmt.Errorf("%s: a JSON %s, expected an object", path, typeError.Value)
 	}
-	return fmt.Errorf("%s: %s is a JSON %s, expected %s", path, typeError.Field, typeError.Value, jsonTypeName(typeError.Type))
-}
-
-// jsonTypeName describes a Go type as a JSON value.
-func jsonTypeName(t reflect.Type) string {
-	switch t.Kind() {
-	case reflect.Bool:
-		return "true or false"
-	case reflect.String:
-		return "a string"
-	case reflect.Int, reflect.Int64, reflect.Uint64:
-		return "an integer"
-	case reflect.Float64, reflect.Float32:
-		return "a number"
-	case reflect.Slice:
-		return "a list"
-	}
-	return "an object"
+	return fmt.Errorf("%s: %s is a JSON %s, expected %s", path, typeError.Field, typeError.Value, bounded.DescribeJSONType(typeError.Type))
 }
 
 // try calls fn, and returns a panic as an error. GoMLX panics when it fails to build or run a graph.

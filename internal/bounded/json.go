@@ -4,11 +4,14 @@ import (
 	"bytes"
 	"encoding/json"
 	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"reflect"
+	"slices"
+	"strings"
 )
 
 // ReadJSON decodes a JSON file of at most limit bytes into v. Its errors name the file.
@@ -36,20 +39,34 @@ func ReadOptionalConfig(path string, v any) error {
 // Unmarshal decodes JSON into v. Its errors give the position in data.
 func Unmarshal(data []byte, v any) error {
 	err := json.Unmarshal(data, v)
-	var syntax *json.SyntaxError
-	var kind *json.UnmarshalTypeError
-	switch {
-	case errors.As(err, &syntax):
+
+	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 		if isTruncated(data) {
 			return fmt.Errorf("truncated: the JSON is incomplete after %d bytes", len(data))
 		}
 		return fmt.Errorf("byte %d: %w", syntax.Offset, err)
-	case errors.As(err, &kind) && kind.Field == "":
-		return fmt.Errorf("a JSON %s, expected %s", kind.Value, DescribeJSONType(kind.Type))
-	case errors.As(err, &kind):
-		return fmt.Errorf("byte %d: field %q is a JSON %s, expected %s", kind.Offset, kind.Field, kind.Value, DescribeJSONType(kind.Type))
+	}
+
+	if kind, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		field, offset := invalidField(data, v)
+		if field == "" {
+			return fmt.Errorf("a JSON %s, expected %s", kind.Value, DescribeJSONType(kind.Type))
+		}
+		return fmt.Errorf("byte %d: field %q is a JSON %s, expected %s", offset, field, kind.Value, DescribeJSONType(kind.Type))
 	}
 	return err
+}
+
+// invalidField returns the path and the byte offset of the first value that v cannot hold. It decodes with encoding/json/v2,
+// whose errors have them even if they come from an UnmarshalJSON method.
+func invalidField(data []byte, v any) (path string, offset int64) {
+	err := jsonv2.Unmarshal(data, v, json.DefaultOptionsV1(), json.ReportErrorsWithLegacySemantics(false))
+
+	semantic, ok := errors.AsType[*jsonv2.SemanticError](err)
+	if !ok {
+		return "", 0
+	}
+	return strings.Join(slices.Collect(semantic.JSONPointer.Tokens()), "."), semantic.ByteOffset
 }
 
 // isTruncated reports whether data ends before its first JSON value does.
@@ -65,7 +82,7 @@ func DescribeJSONType(t reflect.Type) string {
 		return "true or false"
 	case reflect.String:
 		return "a string"
-	case reflect.Int:
+	case reflect.Int, reflect.Int64, reflect.Uint64:
 		return "an integer"
 	case reflect.Float32, reflect.Float64:
 		return "a number"
