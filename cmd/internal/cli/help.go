@@ -8,6 +8,7 @@ import (
 
 	"github.com/jedib0t/go-pretty/v6/text"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"golang.org/x/term"
 )
 
@@ -36,11 +37,28 @@ func printHelp(cmd *cobra.Command, _ []string) {
 		add("Commands:\n", commandList(cmd, ""))
 	}
 
-	cmd.Flags().SortFlags = false // Keep the order of definition, which has the most used flags first.
-	add("Flags:\n", cmd.Flags().FlagUsagesWrapped(width))
+	add("Flags:\n", flagList(cmd.Flags(), width))
 
 	fmt.Fprintln(cmd.OutOrStdout(), strings.Join(sections, "\n\n"))
 }
+
+// flagList returns the help of flags, without the "[=true|false]" that pflag writes after each boolean one.
+func flagList(flags *pflag.FlagSet, width int) string {
+	shown := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.SortFlags, shown.SortFlags = false, false // Keep the order of definition, which has the most used flags first.
+
+	flags.VisitAll(func(f *pflag.Flag) {
+		copied := *f
+		if f.Value.Type() == "bool" {
+			copied.Value = plainValue{f.Value}
+		}
+		shown.AddFlag(&copied)
+	})
+	return shown.FlagUsagesWrapped(width)
+}
+
+// plainValue hides a value's method IsBoolFlag.
+type plainValue struct{ pflag.Value }
 
 func usageLine(cmd *cobra.Command) string {
 	if isParent(cmd) {
