@@ -28,6 +28,13 @@ type fixture struct {
 		Noise   map[string][][2]int `json:"gradient_is_only_noise"`
 		Zero    []string            `json:"zero_gradient"`
 		Train   trainFacts          `json:"train"`
+
+		// Float32 has the error of PyTorch in float32, relative to the largest gradient.
+		Float32 struct {
+			Grad struct {
+				MaxRel float64 `json:"max_rel"`
+			} `json:"grad"`
+		} `json:"float32_check"`
 	}
 }
 
