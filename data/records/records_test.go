@@ -39,7 +39,7 @@ func compress(t testing.TB, name string, data []byte) []byte {
 	var b bytes.Buffer
 	switch filepath.Ext(name) {
 	case ".gz":
-		w := gzip.NewWriter(&b)
+		w, _ := gzip.NewWriterLevel(&b, gzip.BestCompression) // The level is valid.
 		if _, err := w.Write(data); err != nil {
 			t.Fatal(err)
 		}

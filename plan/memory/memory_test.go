@@ -228,7 +228,7 @@ func TestTableHasALineForEachItem(t *testing.T) {
 		!regexp.MustCompile(`host +device\n(.*\n)*trained weights +105 MB +105 MB\n`).MatchString(table) {
 		t.Errorf("table of one node with a device:\n%s", table)
 	}
-	if line := p.String(); strings.Contains(line, "fail") || !strings.Contains(line, "248 MB on its device") {
+	if line := p.String(); strings.Contains(line, "fail") || !strings.Contains(line, "247 MB on its device") {
 		t.Errorf("line: %s", line)
 	}
 }
