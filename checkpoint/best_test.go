@@ -50,9 +50,9 @@ func TestTheBestIsExportedOnlyIfTheLastIsClearlyWorse(t *testing.T) {
 		sum, bad int64
 		want     bool
 	}{
-		{job.Spec{Evaluation: job.Evaluation{MaxLossIncrease: 0.2}}, 5 * unit, 0, false},
-		{job.Spec{Evaluation: job.Evaluation{MaxLossIncrease: 0.2}}, 7 * unit, 0, true},
-		{job.Spec{Evaluation: job.Evaluation{LoadBestModelAtEnd: true}}, 5 * unit, 0, true},
+		{job.Spec{MaxLossIncrease: 0.2}, 5 * unit, 0, false},
+		{job.Spec{MaxLossIncrease: 0.2}, 7 * unit, 0, true},
+		{job.Spec{LoadBestModelAtEnd: true}, 5 * unit, 0, true},
 		{byBLEU, 14 * unit, 0, false}, // its BLEU may be the best
 		{byBLEU, 0, 1, true},
 	} {

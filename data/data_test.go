@@ -30,7 +30,7 @@ func file(t *testing.T, name, text string) string {
 
 // read returns the examples of some datasets.
 func read(ctx context.Context, sets ...job.Dataset) ([]schema.Example, Report, error) {
-	return readWhole(ctx, ReadSettings{Data: job.Data{Datasets: sets}}, tasks.Decoder, nil)
+	return readWhole(ctx, ReadSettings{Datasets: sets}, tasks.Decoder, nil)
 }
 
 // equal compares examples without their records.

@@ -15,7 +15,7 @@ import (
 // resolvedFor loads and resolves JSONL records for a task, with an encoder as the base model.
 func resolvedFor(t *testing.T, task tasks.Task, records string, validation float64) (*Corpus, job.Spec, error) {
 	d := job.Dataset{Path: file(t, "a.jsonl", records)}
-	spec := job.Spec{Data: job.Data{Datasets: []job.Dataset{d}, ValSetSize: validation}, Objective: job.Objective{TaskType: task}}
+	spec := job.Spec{Datasets: []job.Dataset{d}, ValSetSize: validation, TaskType: task}
 	c, err := loadFor(t.Context(), spec, tasks.Encoder, nil)
 	if err == nil {
 		spec, err = resolve(c, spec, false)

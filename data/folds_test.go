@@ -102,7 +102,7 @@ func TestFoldsNeedGroups(t *testing.T) {
 	c := corpusOf(withRareClass(30, func(i int) string { return fmt.Sprint(i % 3) })...)
 	v := ValidationSplit{byDate: true}
 
-	err := v.holdOutFold(&c.examples, ReadSettings{Data: job.Data{NumFolds: 3, Fold: 1}})
+	err := v.holdOutFold(&c.examples, ReadSettings{NumFolds: 3, Fold: 1})
 	if err == nil || !strings.Contains(err.Error(), "in 3 groups, but 4 are needed") {
 		t.Errorf("got %v", err)
 	}

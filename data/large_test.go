@@ -221,7 +221,7 @@ func TestAFileThatChangesWhileItIsReadIsAnError(t *testing.T) {
 		must(f.WriteString(`{"text": "x"}`))
 	})
 
-	_, err := Load(t.Context(), job.Spec{Data: job.Data{Datasets: []job.Dataset{{Path: path}}}}, overwrite)
+	_, err := Load(t.Context(), job.Spec{Datasets: []job.Dataset{{Path: path}}}, overwrite)
 	if err == nil || !strings.Contains(err.Error(), "a file has changed while it was read") {
 		t.Errorf("got %v", err)
 	}

@@ -61,7 +61,7 @@ func TestWhatIsDecidedAboutCellsIsTold(t *testing.T) {
 			[]string{`1 label read in another spelling: "b" as "B" (1)`},
 		},
 	} {
-		got, c := loaded(t, tt.name, tt.text, job.Spec{Objective: job.Objective{Labels: tt.labels}})
+		got, c := loaded(t, tt.name, tt.text, job.Spec{Labels: tt.labels})
 		report := Report{ReadReport: c.report}
 		if got != tt.want || !slices.Equal(c.Notes(), tt.notes) || !strings.Contains(report.String(), strings.Join(tt.notes, "\n")) {
 			t.Errorf("%q: %s with notes %q; want %s with %q", tt.text, got, c.Notes(), tt.want, tt.notes)
@@ -108,7 +108,7 @@ func TestClassesKeepTheNumbersOfTheirFile(t *testing.T) {
 	for labels, want := range map[string]string{
 		"": "N/A|yes [yes N/A]", "N/A YES": "N/A|YES [N/A YES]", "ja nein": "nein|ja [ja nein]", "0 1": "1|0 [0 1]",
 	} {
-		spec := job.Spec{Objective: job.Objective{Labels: strings.Fields(labels)}}
+		spec := job.Spec{Labels: strings.Fields(labels)}
 		_, c := loaded(t, "x.parquet", b.String(), spec)
 		spec, err := resolve(c, spec, false)
 		if got := fmt.Sprint(targetsOf(c), " ", spec.Labels); err != nil || got != want {

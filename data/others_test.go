@@ -211,7 +211,7 @@ func TestLabelsOfOtherPrograms(t *testing.T) {
 				got = strings.Join(counts, ", ") + ";" + got
 			}
 
-			for _, want := range strings.Split(tt.want, "; ") {
+			for want := range strings.SplitSeq(tt.want, "; ") {
 				if !strings.Contains(got, want) {
 					t.Errorf("got %s\nwant %s", got, want)
 				}

@@ -101,7 +101,7 @@ func joinRows(rows []shardRow, members []int) shardRow {
 	}
 
 	first := rows[members[0]]
-	out := shardRow{Example: shard.Example{Validation: first.Validation, Dataset: first.Dataset}, set: first.set}
+	out := shardRow{Validation: first.Validation, Dataset: first.Dataset, set: first.set}
 	for _, i := range members {
 		at := len(out.Tokens)
 		if at > 0 {

@@ -87,7 +87,7 @@ func TestOnBadRowSkipsOnlyBadRows(t *testing.T) {
 func TestTestDatasetsAreHeldOut(t *testing.T) {
 	train := file(t, "train.csv", "text\na\nb\n")
 	test := file(t, "test.csv", "text\nc\n")
-	spec := job.Spec{Data: job.Data{Datasets: []job.Dataset{{Path: train}}, TestDatasets: []job.Dataset{{Path: test}}}}
+	spec := job.Spec{Datasets: []job.Dataset{{Path: train}}, TestDatasets: []job.Dataset{{Path: test}}}
 	examples, report, err := readWhole(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -178,7 +178,7 @@ func TestLimitOfASortedFile(t *testing.T) {
 		"": {Path: path, Limit: 40},
 		`split or limit keeps only 2 of the 4 classes in "label"`: {Path: path, Limit: 40, Split: "train[:200]"},
 	} {
-		examples, report, err := readWhole(t.Context(), ReadSettings{Data: job.Data{Datasets: []job.Dataset{d}}}, tasks.Encoder, nil)
+		examples, report, err := readWhole(t.Context(), ReadSettings{Datasets: []job.Dataset{d}}, tasks.Encoder, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -69,7 +69,7 @@ func TestResolve(t *testing.T) {
 			}},
 		{
 			"overlap with a test set", []schema.Example{text("a")},
-			job.Spec{Data: job.Data{RemoveOverlap: true, TestDatasets: []job.Dataset{{Path: "x"}}}}, false,
+			job.Spec{RemoveOverlap: true, TestDatasets: []job.Dataset{{Path: "x"}}}, false,
 			job.Spec{
 				Data:         job.Data{RemoveOverlap: true, TestDatasets: []job.Dataset{{Path: "x"}}},
 				Tokenization: job.Tokenization{ExcessLengthStrategy: "drop"},
@@ -150,20 +150,20 @@ func TestResolveRefuses(t *testing.T) {
 			Objective: job.Objective{TaskType: tasks.CausalLM},
 		}, true, "causal_lm does not fit the base model's architecture; use seq2seq_lm"},
 		{
-			[]schema.Example{completion("a", "b")}, job.Spec{Data: job.Data{Balance: "weights"}}, false,
+			[]schema.Example{completion("a", "b")}, job.Spec{Balance: "weights"}, false,
 			"balance: weights is not supported with task_type causal_lm",
 		},
 		{
-			[]schema.Example{completion("a", "b")}, job.Spec{Objective: job.Objective{Labels: []string{"a"}}}, false,
+			[]schema.Example{completion("a", "b")}, job.Spec{Labels: []string{"a"}}, false,
 			"labels: [a] is not supported with task_type causal_lm",
 		},
 		{[]schema.Example{completion("a", "b")}, job.Spec{
 			Tokenization: job.Tokenization{MaxTargetLength: 4},
 		}, false, "max_target_length: 4"},
-		{labeled("a", "b"), job.Spec{Tokenization: job.Tokenization{SamplePacking: true}}, false, "sample_packing: true"},
+		{labeled("a", "b"), job.Spec{SamplePacking: true}, false, "sample_packing: true"},
 		{
 			[]schema.Example{completion("a", "b")},
-			job.Spec{Tokenization: job.Tokenization{Formatting: job.Formatting{ChatTemplate: "chatml"}}}, false,
+			job.Spec{ChatTemplate: "chatml"}, false,
 			"chat_template: chatml; only conversations (type messages or sharegpt) use it, and the data has none",
 		},
 		{[]schema.Example{completion("a", "b")}, job.Spec{
@@ -171,14 +171,14 @@ func TestResolveRefuses(t *testing.T) {
 		}, false, "mask_history: true; only conversations"},
 		{
 			[]schema.Example{completion("a", "b")},
-			job.Spec{Tokenization: job.Tokenization{Formatting: job.Formatting{SourcePrefix: "sum: "}}}, false,
+			job.Spec{SourcePrefix: "sum: "}, false,
 			`source_prefix: "sum: "; only data of type seq2seq uses it: remove it, or write it into the dataset's template`,
 		},
 		{labeled("a", "b"), job.Spec{
 			Objective: withLoss(job.Loss{TrainOnInputs: true}),
 		}, false, "train_on_inputs: true is not supported with task_type seq_cls"},
 		{
-			[]schema.Example{text("a"), completion("a", "b")}, job.Spec{Objective: job.Objective{TaskType: tasks.MaskedLM}}, false,
+			[]schema.Example{text("a"), completion("a", "b")}, job.Spec{TaskType: tasks.MaskedLM}, false,
 			"task_type: masked_lm; the data is for causal_lm: x.jsonl:7 is of type prompt_completion",
 		},
 		{
@@ -204,7 +204,7 @@ func TestResolveRefuses(t *testing.T) {
 			`x.csv:c: label "c" is only in the validation data; the training examples have ["a" "b"]`,
 		},
 		{
-			labeled("a", "b", "b"), job.Spec{Objective: job.Objective{Labels: []string{"a", "c"}}}, false,
+			labeled("a", "b", "b"), job.Spec{Labels: []string{"a", "c"}}, false,
 			`labels: ["a" "c"]; expected "b" too, the label of 2 training examples`,
 		},
 		{labeled("a", "b"), job.Spec{
@@ -242,7 +242,7 @@ func TestClassesAndNumbers(t *testing.T) {
 		return schema.Example{Type: schema.TypeClassification, Text: a, Text2: b, Label: label, From: "x.csv:7"}
 	}
 
-	spec := job.Spec{Tokenization: job.Tokenization{SequenceLen: 6}}
+	spec := job.Spec{SequenceLen: 6}
 	out, report, err := tokenize(t, tok, spec,
 		pair("abc", "", "b"), pair("abcdefgh", "", "a"), pair("ab", "cd", "b"), pair("abcdefgh", "ij", "b"), pair("abcdef", "ghijkl", "b"),
 		asValidation(pair("x", "", "a")))
@@ -271,7 +271,7 @@ func TestClassesAndNumbers(t *testing.T) {
 		t.Errorf("value %v, all values %+v", got, report.Values)
 	}
 
-	strict := job.Spec{Tokenization: job.Tokenization{SequenceLen: 6, ExcessLengthStrategy: "error"}}
+	strict := job.Spec{SequenceLen: 6, ExcessLengthStrategy: "error"}
 	_, _, err = tokenize(t, tok, strict, number)
 	if err == nil || !strings.Contains(err.Error(), "x.csv:7: 8 tokens") {
 		t.Errorf("err = %v; want one that names the place", err)

@@ -50,7 +50,7 @@ func TestConversations(t *testing.T) {
 		want   string
 		report Report
 	}{
-		{"all turns", job.Spec{Tokenization: job.Tokenization{SequenceLen: 200}}, long, "one<|im_end|>two<|im_end|>", Report{}},
+		{"all turns", job.Spec{SequenceLen: 200}, long, "one<|im_end|>two<|im_end|>", Report{}},
 		{"the last turn", job.Spec{
 			Tokenization: job.Tokenization{SequenceLen: 200},
 			Objective:    withLoss(job.Loss{MaskHistory: true}),
@@ -65,7 +65,7 @@ func TestConversations(t *testing.T) {
 			}, long, "",
 			Report{Dropped: 1},
 		},
-		{"too long", job.Spec{Tokenization: job.Tokenization{SequenceLen: whole(long) - 1}}, long, "", Report{Dropped: 1}},
+		{"too long", job.Spec{SequenceLen: whole(long) - 1}, long, "", Report{Dropped: 1}},
 		{
 			"nobody answers", job.Spec{
 				Data:         job.Data{OnBadRow: "skip"},
@@ -108,7 +108,7 @@ func TestConversations(t *testing.T) {
 		})
 	}
 
-	spec := job.Spec{Tokenization: job.Tokenization{SequenceLen: 200, Formatting: job.Formatting{ChatTemplate: "chatml"}}}
+	spec := job.Spec{SequenceLen: 200, ChatTemplate: "chatml"}
 	_, _, err := tokenize(t, tok, spec, talk("a"))
 	if err == nil || !strings.Contains(err.Error(), "x.jsonl:7: no token to train on") {
 		t.Errorf("err = %v; want one that names the place", err)

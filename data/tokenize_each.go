@@ -39,7 +39,7 @@ func (m Evaluated) rowLength() int {
 // settings returns the model's training settings, except that long examples are truncated and bad ones are skipped.
 func (m Evaluated) settings() tokenSettings {
 	f := m.Input
-	withDefaults := recipe.ForTask(job.Objective{Scoring: job.Scoring{Loss: f.Loss}}, m.Task)
+	withDefaults := recipe.ForTask(job.Objective{Loss: f.Loss}, m.Task)
 
 	s := tokenSettings{
 		Tokenization: job.Tokenization{

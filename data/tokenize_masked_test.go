@@ -48,7 +48,7 @@ func TestMaskedLM(t *testing.T) {
 		}, []schema.Example{text("the [MASK] of \u4e2d")},
 			[]string{"([CLS]) the ([MASK]) of ([UNK]) ([SEP])"}, 0, 0},
 		{
-			"a long text is split; a single last token is dropped", job.Spec{Tokenization: job.Tokenization{SequenceLen: 5}},
+			"a long text is split; a single last token is dropped", job.Spec{SequenceLen: 5},
 			[]schema.Example{text("the of a the of a the of"), text("of a the the")},
 			[]string{"([CLS]) the of a ([SEP])", "([CLS]) the of a ([SEP])", "([CLS]) the of ([SEP])", "([CLS]) of a the ([SEP])"}, 0, 0,
 		},
@@ -61,7 +61,7 @@ func TestMaskedLM(t *testing.T) {
 		}, []schema.Example{text("the of a the of"), text("a")},
 			[]string{"([CLS]) a ([SEP])"}, 1, 0},
 		{
-			"chunks of a text, one of them empty", job.Spec{Tokenization: job.Tokenization{SequenceLen: 8}},
+			"chunks of a text, one of them empty", job.Spec{SequenceLen: 8},
 			[]schema.Example{continued(text("the of")), continued(text(" \n")), text("a")},
 			[]string{"([CLS]) the of ([SEP])", "([CLS]) a ([SEP])"}, 0, 0,
 		},
@@ -112,13 +112,13 @@ func TestMaskedLMErrors(t *testing.T) {
 		want string
 	}{
 		{
-			schema.Example{Type: schema.TypeText, From: "x.txt:3"}, job.Spec{Tokenization: job.Tokenization{SequenceLen: 8}},
+			schema.Example{Type: schema.TypeText, From: "x.txt:3"}, job.Spec{SequenceLen: 8},
 			"x.txt:3: no token to train on: none can be masked",
 		},
 		{schema.Example{Type: schema.TypeText, From: "x.txt:3", Text: "[SEP]"}, job.Spec{
 			Tokenization: job.Tokenization{SequenceLen: 8},
 		}, "x.txt:3: no token to train on"},
-		{text("a"), job.Spec{Tokenization: job.Tokenization{SequenceLen: 2}}, "sequence_len 2: expected at least 5"},
+		{text("a"), job.Spec{SequenceLen: 2}, "sequence_len 2: expected at least 5"},
 		{
 			schema.Example{Type: schema.TypeText, From: "x.txt:3", Text: "a the of a"},
 			job.Spec{

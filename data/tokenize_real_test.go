@@ -66,7 +66,7 @@ func TestRowsOfRealTokenizers(t *testing.T) {
 	} {
 		tok := fixture(t, tt.tokenizer)
 		r := corpusOf(append(tt.examples, otherClass(tt.examples)...)...)
-		spec, err := resolve(r, job.Spec{Tokenization: job.Tokenization{SequenceLen: 16}}, false)
+		spec, err := resolve(r, job.Spec{SequenceLen: 16}, false)
 		if err != nil {
 			t.Fatal(err)
 		}

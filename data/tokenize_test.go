@@ -113,7 +113,7 @@ func TestTokenize(t *testing.T) {
 	}{
 		{
 			"a pair learns its completion", []schema.Example{completion("ab", "cd"), asValidation(completion("", "e"))},
-			job.Spec{Tokenization: job.Tokenization{SequenceLen: 8}},
+			job.Spec{SequenceLen: 8},
 			[]string{"[a][b]cd<end>", "e<end> held out"},
 			Report{
 				Train: 1, Validation: 1, Examples: 1, ValidationExamples: 1, Tokens: 5, TrainedTokens: 3, LongestAnswer: 3,
@@ -153,7 +153,7 @@ func TestTokenize(t *testing.T) {
 			Report{Train: 4, Examples: 4, Tokens: 16, TrainedTokens: 16, Longest: 5, LongestText: 8, P50: 3, P95: 5}},
 		{
 			"texts are joined and cut", []schema.Example{text("abcd"), asValidation(text("xy")), text("ef"), text("ghi")},
-			job.Spec{Tokenization: job.Tokenization{SequenceLen: 5, SamplePacking: true, PackingStrategy: job.Wrapped}},
+			job.Spec{SequenceLen: 5, SamplePacking: true, PackingStrategy: job.Wrapped},
 			[]string{"abcd<end>", "ef<end>gh", "i<end>", "xy<end> held out"},
 			Report{
 				LongestText: 5, Train: 3, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 12, TrainedTokens: 12,
@@ -167,13 +167,13 @@ func TestTokenize(t *testing.T) {
 			[]string{"abcd"}, Report{Train: 1, Examples: 1, Tokens: 4, TrainedTokens: 4, Longest: 4, LongestText: 3, P50: 4, P95: 4}},
 		{
 			"sources without an encoder are prompts", []schema.Example{{Type: schema.TypeSeq2Seq, Prompt: "a", Completion: "b"}},
-			job.Spec{Tokenization: job.Tokenization{SequenceLen: 8, Formatting: job.Formatting{SourcePrefix: "x:"}}},
+			job.Spec{SequenceLen: 8, SourcePrefix: "x:"},
 			[]string{"[x][:][a]b<end>"},
 			Report{Train: 1, Examples: 1, LongestAnswer: 2, Tokens: 5, TrainedTokens: 2, Longest: 5, P50: 5, P95: 5},
 		},
 		{
 			"packs", []schema.Example{completion("a", "bcd"), text("efg"), completion("", "h"), asValidation(completion("i", "j"))},
-			job.Spec{Tokenization: job.Tokenization{SequenceLen: 8, SamplePacking: true}},
+			job.Spec{SequenceLen: 8, SamplePacking: true},
 			[]string{"[i]j<end> held out", "[a]bcd<end>|[h]<end>", "efg<end>"},
 			Report{
 				LongestText: 4, Train: 2, Validation: 1, Examples: 3, ValidationExamples: 1, Tokens: 11, LongestAnswer: 4,
@@ -215,21 +215,21 @@ func TestTokenizeRefuses(t *testing.T) {
 		limit int
 		want  string
 	}{
-		{byteTokenizer(t), one, job.Spec{Tokenization: job.Tokenization{SequenceLen: 64}}, 0, "eos_token"},
+		{byteTokenizer(t), one, job.Spec{SequenceLen: 64}, 0, "eos_token"},
 		{byteTokenizer(t, end), one, job.Spec{
 			Tokenization: job.Tokenization{SequenceLen: 300},
 		}, 256, "sequence_len 300 exceeds the 256"},
 		{
-			byteTokenizer(t, end), one, job.Spec{Tokenization: job.Tokenization{SequenceLen: 4, ExcessLengthStrategy: "error"}}, 0,
+			byteTokenizer(t, end), one, job.Spec{SequenceLen: 4, ExcessLengthStrategy: "error"}, 0,
 			"x.jsonl:7: 8 tokens, more than sequence_len 4",
 		},
 		{
-			byteTokenizer(t, end), one, job.Spec{Tokenization: job.Tokenization{SequenceLen: 4}}, 0,
+			byteTokenizer(t, end), one, job.Spec{SequenceLen: 4}, 0,
 			"no training example is left: 0 examples in the validation set, " +
 				"1 longer than sequence_len 4 (the longest has 8 tokens): raise it",
 		},
 		{
-			byteTokenizer(t, end), asValidation(text("abcd")), job.Spec{Tokenization: job.Tokenization{SequenceLen: 4}}, 0,
+			byteTokenizer(t, end), asValidation(text("abcd")), job.Spec{SequenceLen: 4}, 0,
 			"no training example is left: 1 example in the validation set",
 		},
 		{byteTokenizer(t, end), completion("", ""), job.Spec{
@@ -309,4 +309,4 @@ func TestBuildAndReadAShard(t *testing.T) {
 	}
 }
 
-func withLoss(loss job.Loss) job.Objective { return job.Objective{Scoring: job.Scoring{Loss: loss}} }
+func withLoss(loss job.Loss) job.Objective { return job.Objective{Loss: loss} }

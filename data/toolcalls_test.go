@@ -17,7 +17,7 @@ func TestAToolCallIsReadWholeOrRefused(t *testing.T) {
 	} {
 		record := `{"messages": [{"role": "user", "content": "Hi"}, {"role": "assistant", "content": "Sure", ` + fields + `}]}`
 		datasets := []job.Dataset{{Path: file(t, "data.jsonl", record)}}
-		c, err := Load(t.Context(), job.Spec{Data: job.Data{Datasets: datasets}}, nil)
+		c, err := Load(t.Context(), job.Spec{Datasets: datasets}, nil)
 
 		got := fmt.Sprint(err)
 		if err == nil {

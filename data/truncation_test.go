@@ -22,7 +22,7 @@ func TestTruncationSide(t *testing.T) {
 		{job.TruncateMiddle, "mnopqr", "ajklmpqr"},
 	} {
 		want := tok.Encode(tt.want, nil)
-		spec := job.Spec{Tokenization: job.Tokenization{SequenceLen: 8, Formatting: job.Formatting{TruncationSide: tt.side}}}
+		spec := job.Spec{SequenceLen: 8, TruncationSide: tt.side}
 		x := schema.Example{Type: schema.TypeRegression, Text: "abcdefghijkl", Text2: tt.text2}
 		spec.TaskType = tasks.Regression
 		spec.ExcessLengthStrategy = "truncate"
@@ -37,7 +37,7 @@ func TestTruncationSide(t *testing.T) {
 		}
 
 		asked, cut, err := TokenizeInputs("",
-			tok, 8, job.InputFormat{Formatting: job.Formatting{TruncationSide: tt.side}}, []schema.Input{{Text: x.Text, Text2: x.Text2}})
+			tok, 8, job.InputFormat{TruncationSide: tt.side}, []schema.Input{{Text: x.Text, Text2: x.Text2}})
 		if err != nil || !cut[0] || !slices.Equal(asked[0].Tokens, want) {
 			t.Errorf("%q at inference: %+v, %v; want %q", tt.side, asked, err, tt.want)
 		}
@@ -46,7 +46,7 @@ func TestTruncationSide(t *testing.T) {
 
 func TestTruncationSideLeavesTargetsAlone(t *testing.T) {
 	tok := byteTokenizer(t, end)
-	format := job.InputFormat{MaxLength: 4, Formatting: job.Formatting{TruncationSide: job.TruncateMiddle}}
+	format := job.InputFormat{MaxLength: 4, TruncationSide: job.TruncateMiddle}
 	m := Evaluated{Task: tasks.Seq2SeqLM, Input: format, Tokenizer: tok, ContextLength: 64}
 	x := schema.Example{Type: schema.TypeSeq2Seq, Prompt: "abcdefgh", Completion: "ijklmnop"}
 

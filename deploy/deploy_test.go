@@ -102,7 +102,7 @@ func TestOpenPorts(t *testing.T) {
 
 		ports := map[string]bool{}
 		for _, m := range portList.FindAllStringSubmatch(text, -1) {
-			for _, port := range strings.Fields(m[1]) {
+			for port := range strings.FieldsSeq(m[1]) {
 				ports[port] = true
 			}
 		}

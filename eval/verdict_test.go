@@ -207,7 +207,7 @@ func TestPairsAreScoredInTheGroupsOfTheSplit(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		spec := job.Spec{Data: job.Data{Datasets: []job.Dataset{file}, ValSetSize: 20}}
+		spec := job.Spec{Datasets: []job.Dataset{file}, ValSetSize: 20}
 		c, err := data.Load(t.Context(), spec, nil)
 		if err != nil {
 			t.Fatal(err)

@@ -221,8 +221,8 @@ func TestBottlenecksThatDoNotFitAreRefused(t *testing.T) {
 	}{
 		{hubOf(t, "seq_bn-gpt2"), other, "transformer.wte.weight"},
 		{hubOf(t, "seq_bn-bert-cls"), tensors, "has no tensor of its head"},
-		{AdapterInfo{Settings: Settings{Tuning: job.Tuning{Method: "adapter"}}}, tensors, "section bottleneck"},
-		{AdapterInfo{Settings: Settings{Tuning: job.Tuning{Method: "adapter", Bottleneck: &job.Bottleneck{}}}}, tensors, "model_type"},
+		{AdapterInfo{Method: "adapter"}, tensors, "section bottleneck"},
+		{AdapterInfo{Method: "adapter", Bottleneck: &job.Bottleneck{}}, tensors, "model_type"},
 	} {
 		_, err := Adapter(filepath.Join(t.TempDir(), "adapter"), tt.info, tt.tensors)
 		if err == nil || !strings.Contains(err.Error(), tt.want) {

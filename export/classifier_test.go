@@ -77,7 +77,7 @@ func TestTheBaseNamesTheLabelsOfAForeignAdapter(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		info := AdapterInfo{BaseSHA256: tt.hash, Settings: Settings{TaskType: tasks.SeqCls, Labels: []string{"LABEL_0", "LABEL_1"}}}
+		info := AdapterInfo{BaseSHA256: tt.hash, TaskType: tasks.SeqCls, Labels: []string{"LABEL_0", "LABEL_1"}}
 		spec := info.settingsOn(dir)
 		if got := fmt.Sprint(spec.TaskType, " ", spec.Labels); got != tt.want {
 			t.Errorf("%s: %s, want %s", tt.config, got, tt.want)

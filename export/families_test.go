@@ -155,7 +155,7 @@ func TestTheLibrariesGiveTheLogitsOfPublishedEncoders_XLA(t *testing.T) {
 
 		m, err := model.Load(backendtest.XLA(t), want.Dir, model.Options{})
 		require(t, err)
-		s, err := m.NewSession(model.Settings{Tuning: job.Tuning{Method: "ia3", IA3: &job.IA3{}}}) // IA3 starts as the identity.
+		s, err := m.NewSession(model.Settings{Method: "ia3", IA3: &job.IA3{}}) // IA3 starts as the identity.
 		require(t, err)
 		require(t, s.Upload(s.Initial()))
 		got, err := s.Logits(shard.PadInputs([]shard.Example{{Tokens: want.Tokens}}, 1, len(want.Tokens)))
@@ -277,7 +277,7 @@ func (r result) check(t *testing.T) {
 	dir := r.Base
 	if errors.Is(err, fs.ErrNotExist) {
 		dir = r.Dir
-		info.Settings = Settings{Tuning: job.Tuning{Method: "full"}}
+		info.Settings = Settings{Method: "full"}
 		err = nil
 	}
 	require(t, err)

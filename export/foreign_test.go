@@ -28,7 +28,7 @@ func TestAnAdapterWithAnotherTokenizerIsRefused(t *testing.T) {
 	const usual = `{"eos_token": "<|endoftext|>"}`
 	const added = `{"eos_token": "<|endoftext|>", "added_tokens_decoder": {"2005": {"content": "<new>", "special": true}}}`
 	base := tokenizerWith(t, usual)
-	info := AdapterInfo{Settings: Settings{TaskType: tasks.CausalLM}}
+	info := AdapterInfo{TaskType: tasks.CausalLM}
 
 	for config, want := range map[string]string{
 		usual:                         "",
@@ -50,7 +50,7 @@ func TestAnAdaptersTemplateMayBeInItsTokenizerConfig(t *testing.T) {
 }
 
 func TestEarlierLayoutsOfExpertsAreRefused(t *testing.T) {
-	fused := AdapterInfo{Settings: Settings{Tuning: job.Tuning{LoRA: &job.LoRA{TargetParameters: []string{"mlp.experts.down_proj"}}}}}
+	fused := AdapterInfo{LoRA: &job.LoRA{TargetParameters: []string{"mlp.experts.down_proj"}}}
 
 	for _, tt := range []struct{ version, tensor, want string }{
 		{"0.22.0", "mlp.experts.lora_A.weight", ""},

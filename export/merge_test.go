@@ -149,7 +149,7 @@ func TestWhatIsTrainedWholeReplacesTheBase(t *testing.T) {
 		trained []safetensors.Tensor
 		changed []string
 	}{
-		{Settings{Tuning: job.Tuning{Method: "bitfit"}}, []safetensors.Tensor{trained}, []string{bias}},
+		{Settings{Method: "bitfit"}, []safetensors.Tensor{trained}, []string{bias}},
 		{Settings{
 			Tuning: job.Tuning{Method: "full", UnfrozenParameters: []string{bias}},
 		}, []safetensors.Tensor{trained}, []string{bias}},

@@ -13,13 +13,13 @@ func TestTotalSteps(t *testing.T) {
 		examples int
 		want     uint64
 	}{
-		{Spec{Batching: Batching{MaxSteps: 7, Lanes: 8, MicroBatchSize: 2}}, 3, 7},
-		{Spec{Batching: Batching{NumEpochs: 1, Lanes: 8, MicroBatchSize: 2}}, 160, 10},
-		{Spec{Batching: Batching{NumEpochs: 1, Lanes: 8, MicroBatchSize: 2}}, 161, 11},
-		{Spec{Batching: Batching{NumEpochs: 3, Lanes: 8, MicroBatchSize: 2}}, 5, 1}, // a batch may span several epochs
-		{Spec{Batching: Batching{NumEpochs: 0.5, Lanes: 4, MicroBatchSize: 1}}, 9, 2},
-		{Spec{Batching: Batching{NumEpochs: 0.001, Lanes: 4, MicroBatchSize: 1}}, 9, 1},
-		{Spec{Batching: Batching{NumEpochs: 1, Lanes: 4, MicroBatchSize: 1}}, 0, 0},
+		{Spec{MaxSteps: 7, Lanes: 8, MicroBatchSize: 2}, 3, 7},
+		{Spec{NumEpochs: 1, Lanes: 8, MicroBatchSize: 2}, 160, 10},
+		{Spec{NumEpochs: 1, Lanes: 8, MicroBatchSize: 2}, 161, 11},
+		{Spec{NumEpochs: 3, Lanes: 8, MicroBatchSize: 2}, 5, 1}, // a batch may span several epochs
+		{Spec{NumEpochs: 0.5, Lanes: 4, MicroBatchSize: 1}, 9, 2},
+		{Spec{NumEpochs: 0.001, Lanes: 4, MicroBatchSize: 1}, 9, 1},
+		{Spec{NumEpochs: 1, Lanes: 4, MicroBatchSize: 1}, 0, 0},
 	} {
 		if got := tt.spec.TotalSteps(tt.examples); got != tt.want {
 			t.Errorf("max_steps %d, num_epochs %v, %d lanes x %d, %d examples: %d steps, want %d",

@@ -13,22 +13,22 @@ func TestWatchedStates(t *testing.T) {
 		steps uint64
 		want  []uint64
 	}{
-		{Spec{Objective: Objective{TaskType: tasks.CausalLM}, Tuning: Tuning{Method: "lora"}}, 50, nil}, // The nodes measure it.
-		{Spec{Objective: Objective{TaskType: tasks.CausalLM}, Tuning: Tuning{Method: "prompt"}}, 50, []uint64{13, 25, 38}},
-		{Spec{Objective: Objective{TaskType: tasks.DPO}, Tuning: Tuning{Method: "lora"}}, 50, []uint64{13, 25, 38}},
-		{Spec{Objective: Objective{TaskType: tasks.DPO}, Tuning: Tuning{Method: "lora"}}, 39, nil},
+		{Spec{TaskType: tasks.CausalLM, Method: "lora"}, 50, nil}, // The nodes measure it.
+		{Spec{TaskType: tasks.CausalLM, Method: "prompt"}, 50, []uint64{13, 25, 38}},
+		{Spec{TaskType: tasks.DPO, Method: "lora"}, 50, []uint64{13, 25, 38}},
+		{Spec{TaskType: tasks.DPO, Method: "lora"}, 39, nil},
 		{Spec{
 			Objective:  Objective{TaskType: tasks.DPO},
 			Tuning:     Tuning{Method: "lora"},
 			Evaluation: Evaluation{Watch: WatchNone},
 		}, 50, nil},
-		{Spec{Objective: Objective{TaskType: tasks.DPO}, Tuning: Tuning{Method: "full"}}, 50, nil},
+		{Spec{TaskType: tasks.DPO, Method: "full"}, 50, nil},
 		{Spec{
 			Objective:  Objective{TaskType: tasks.DPO},
 			Tuning:     Tuning{Method: "full"},
 			Evaluation: Evaluation{WatchPoints: 9},
 		}, 3, []uint64{1, 2}},
-		{Spec{Objective: Objective{TaskType: tasks.SeqCls}, Tuning: Tuning{Method: "lora"}}, 50, nil},
+		{Spec{TaskType: tasks.SeqCls, Method: "lora"}, 50, nil},
 		{Spec{
 			Objective:  Objective{TaskType: tasks.SeqCls},
 			Tuning:     Tuning{Method: "lora"},

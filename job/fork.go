@@ -71,10 +71,9 @@ func ForkPoint(dir string, step uint64) string { return fmt.Sprint(dir, "@", ste
 
 // SplitForkPoint is the inverse of ForkPoint. The step is 0 if the text names only a directory.
 func SplitForkPoint(text string) (dir string, step uint64) {
-	if at := strings.LastIndexByte(text, '@'); at >= 0 {
-		if step, err := strconv.ParseUint(text[at+1:], 10, 64); err == nil && step > 0 {
-			return text[:at], step
-		}
+	dir, number, _ := strings.CutLast(text, "@")
+	if step, err := strconv.ParseUint(number, 10, 64); err == nil && step > 0 {
+		return dir, step
 	}
 	return text, 0
 }

@@ -47,10 +47,8 @@ func NewNodeID(name string) NodeID {
 
 // Name returns the node's name without the random bits.
 func (n NodeID) Name() string {
-	if i := strings.LastIndexByte(string(n), '-'); i >= 0 {
-		return string(n[:i])
-	}
-	return string(n)
+	name, _, _ := strings.CutLast(string(n), "-")
+	return name
 }
 
 // RosterNumber identifies and orders a job's rosters. Incarnation increases whenever a new ledger takes over the

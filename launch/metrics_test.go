@@ -49,7 +49,7 @@ func TestTheEndOfAJobWaitsForMetrics(t *testing.T) {
 
 func stepLines(steps ...uint64) (all []train.Metrics) {
 	for _, step := range steps {
-		all = append(all, train.Metrics{StepInfo: train.StepInfo{Step: step}})
+		all = append(all, train.Metrics{Step: step})
 	}
 	return all
 }

@@ -25,7 +25,7 @@ func testFeature(t *testing.T, f family, be *backend.Backend) {
 	}
 
 	m := load(t, be, f.dir())
-	if _, err := m.NewSession(model.Settings{Tuning: job.Tuning{Method: "feature"}}); err == nil ||
+	if _, err := m.NewSession(model.Settings{Method: "feature"}); err == nil ||
 		!strings.Contains(err.Error(), "trains nothing") {
 		t.Errorf("error %v, want one that says that nothing is trained", err)
 	}

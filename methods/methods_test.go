@@ -31,16 +31,16 @@ func TestBadSpecsAreRefused(t *testing.T) {
 		if l.TargetModules == nil {
 			l.TargetModules = []string{"c_attn"}
 		}
-		return Settings{Tuning: job.Tuning{Method: "lora", LoRA: &l}}
+		return Settings{Method: "lora", LoRA: &l}
 	}
 
 	for _, tt := range []struct {
 		spec Settings
 		want string // substring of the error; "" for no error
 	}{
-		{Settings{Tuning: job.Tuning{Method: "full"}}, ""},
-		{Settings{Tuning: job.Tuning{Method: "lore"}}, `"lore"`},
-		{Settings{Tuning: job.Tuning{Method: "lora"}}, "lora: missing"},
+		{Settings{Method: "full"}, ""},
+		{Settings{Method: "lore"}, `"lore"`},
+		{Settings{Method: "lora"}, "lora: missing"},
 		{lora(job.LoRA{}), ""},
 		{lora(job.LoRA{RankPattern: map[string]int{"c_(": 1}}), "lora.rank_pattern"},
 		{lora(job.LoRA{TargetModules: []string{"h.(0"}}), "lora.target_modules"},

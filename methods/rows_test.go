@@ -61,7 +61,7 @@ type variant struct {
 }
 
 var variants = []variant{
-	{name: "full", cases: []string{"base"}, rate: 0.01, trains: `.`, spec: anyModel(job.Spec{Tuning: job.Tuning{Method: "full"}})},
+	{name: "full", cases: []string{"base"}, rate: 0.01, trains: `.`, spec: anyModel(job.Spec{Method: "full"})},
 	{
 		name: "lora", cases: []string{"lora", "lora-all-linear"}, merges: true, rate: 0.02,
 		trains: `^base_model\.model\..*\.lora_[AB]\.weight$`,
@@ -202,7 +202,7 @@ func anyModel(spec job.Spec) func(family) job.Spec {
 func lora(l job.LoRA) job.Spec {
 	l.R = 4
 	l.LoraAlpha = 8
-	return job.Spec{Tuning: job.Tuning{Method: "lora", LoRA: &l}}
+	return job.Spec{Method: "lora", LoRA: &l}
 }
 
 // bottleneck returns a spec with an AdapterHub configuration and the fixtures' width.

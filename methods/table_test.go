@@ -181,7 +181,7 @@ func (r row) baseOutputs(t *testing.T) []float32 {
 	if r.compiles() {
 		return readCase(t, r.family.name, "base").Losses
 	}
-	return r.outputs(t, start(t, r.model, model.Settings{Tuning: job.Tuning{Method: "full"}}))
+	return r.outputs(t, start(t, r.model, model.Settings{Method: "full"}))
 }
 
 // compare checks that two outputs differ by at most within, as a fraction of the largest.

@@ -125,7 +125,7 @@ func TestEntriesThatMatchNothingAreRefusedInARecipe(t *testing.T) {
 		tt.lora.TargetModules = []string{"c_attn"}
 
 		for _, refuseUnmatched := range []bool{false, true} {
-			method, err := newLoRA(Settings{Tuning: job.Tuning{LoRA: &tt.lora}, RefuseUnmatched: refuseUnmatched})
+			method, err := newLoRA(Settings{LoRA: &tt.lora, RefuseUnmatched: refuseUnmatched})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -154,7 +154,7 @@ func TestSlowExpressionsAreRefused(t *testing.T) {
 	} {
 		l := base
 		change(&l)
-		method, err := newLoRA(Settings{Tuning: job.Tuning{LoRA: &l}, LearningRate: 1})
+		method, err := newLoRA(Settings{LoRA: &l, LearningRate: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -170,7 +170,7 @@ func TestSlowExpressionsAreRefused(t *testing.T) {
 }
 
 func TestUnfrozenParametersMustExist(t *testing.T) {
-	method, err := newFull(Settings{Tuning: job.Tuning{UnfrozenParameters: []string{`transformer\.h\.9`}}})
+	method, err := newFull(Settings{UnfrozenParameters: []string{`transformer\.h\.9`}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -257,7 +257,7 @@ func TestAClassifierRefusesAMisspelledModuleToSave(t *testing.T) {
 		{"poler", true, true},
 		{"poler", false, false},
 	} {
-		l := LoRA{LoRA: job.LoRA{ModulesToSave: []string{tt.module}}, refuseUnmatched: tt.fromRecipe}
+		l := LoRA{ModulesToSave: []string{tt.module}, refuseUnmatched: tt.fromRecipe}
 		if err := l.checkSaved(nil, parameters); (err != nil) != tt.refused {
 			t.Errorf("%+v: got the error %v", tt, err)
 		}

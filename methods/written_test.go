@@ -51,7 +51,7 @@ func (r row) checkExport(t *testing.T, s *model.Session, end train.State) {
 // outputsOfDir returns the outputs of the model in a directory.
 func (r row) outputsOfDir(t *testing.T, dir string) []float32 {
 	t.Helper()
-	return r.outputs(t, start(t, load(t, r.backend, dir), model.Settings{Tuning: job.Tuning{Method: "full"}}))
+	return r.outputs(t, start(t, load(t, r.backend, dir), model.Settings{Method: "full"}))
 }
 
 // checkMerge merges an adapter, or expects an error if the method cannot be merged.

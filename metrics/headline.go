@@ -39,7 +39,7 @@ func (s Scores) Main() Headline {
 
 	key := s.Values.FirstOf(Usual(s.Task, s.Labels).Key, Loss)
 	x := s.Values[key]
-	return Headline{Metric: key, Estimate: Estimate{Value: x, Low: x, High: x}, Examples: s.Examples}
+	return Headline{Metric: key, Value: x, Low: x, High: x, Examples: s.Examples}
 }
 
 // FirstOf returns the first of the given metric keys that v contains, or "".

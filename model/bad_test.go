@@ -173,13 +173,13 @@ func TestHugeSizesAreRefused(t *testing.T) {
 
 	m := openModel(t, backendtest.Go(t), "gpt2")
 	tiny := job.Bottleneck{Architecture: "seq_bn", ReductionFactor: 1e-9}
-	_, err = m.NewSession(Settings{Tuning: job.Tuning{Method: "adapter", Bottleneck: &tiny}, LearningRate: 1})
+	_, err = m.NewSession(Settings{Method: "adapter", Bottleneck: &tiny, LearningRate: 1})
 	if err == nil || !strings.Contains(err.Error(), "the method would train") {
 		t.Errorf("a tiny reduction factor: %v", err)
 	}
 
 	lora := job.LoRA{R: 1, LoraAlpha: 4, TargetModules: []string{"c_attn"}, RankPattern: map[string]int{"h.1.attn.c_attn": 1 << 30}}
-	_, err = m.NewSession(Settings{Tuning: job.Tuning{Method: "lora", LoRA: &lora}, LearningRate: 1})
+	_, err = m.NewSession(Settings{Method: "lora", LoRA: &lora, LearningRate: 1})
 	if err == nil || !strings.Contains(err.Error(), "expected at most 96") {
 		t.Errorf("a huge rank: %v", err)
 	}
@@ -205,7 +205,7 @@ func TestNaNInAWeightIsNamed(t *testing.T) {
 	}
 
 	for _, method := range []string{"full", "lora"} {
-		spec := Settings{Tuning: job.Tuning{Method: method, LoRA: &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{"c_attn"}}}}
+		spec := Settings{Method: method, LoRA: &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{"c_attn"}}}
 		_, err := m.NewSession(spec)
 		if err == nil || !strings.Contains(err.Error(), "tensor transformer.wte.weight: element 8191 is NaN") {
 			t.Errorf("%s: error %v, want one that names transformer.wte.weight", method, err)

@@ -88,7 +88,7 @@ func TestInitialValuesFollowFromTheSeed(t *testing.T) {
 func TestInitialValuesThatFail(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "gpt2")
 	text := &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "text", PromptTuningInitText: "Answer:"}
-	_, err := m.NewSession(Settings{Tuning: job.Tuning{Method: "prompt", Prompt: text}})
+	_, err := m.NewSession(Settings{Method: "prompt", Prompt: text})
 	if err == nil || !strings.Contains(err.Error(), "prompt_tuning_init_text") {
 		t.Errorf("a text without a tokenizer: %v", err)
 	}

@@ -37,7 +37,7 @@ func withHead(t *testing.T, dir, class, keys, layer string, n int) string {
 }
 
 func TestAnyHeadCanBeLeftOut(t *testing.T) {
-	classes := Settings{Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"a", "b"}}}
+	classes := Settings{TaskType: tasks.SeqCls, Labels: []string{"a", "b"}}
 	for _, tt := range []struct {
 		dir, class, keys, layer string
 		spec                    Settings

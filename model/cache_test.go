@@ -45,7 +45,7 @@ func TestCachedStepsGiveTheLogitsOfWholeTexts(t *testing.T) {
 // checkSteps extends two beams per prompt while it reorders them, and compares the logits with wholeLogits.
 func checkSteps(t *testing.T, s *Session, prompts [][]int32) {
 	t.Helper()
-	config := decoding.Config{MaxNewTokens: 9, Strategy: decoding.Strategy{NumBeams: 2}}
+	config := decoding.Config{MaxNewTokens: 9, NumBeams: 2}
 	batch := generation{session: s, config: config, rows: len(prompts), length: 12, slots: 12}.newTextBatch(prompts)
 	if s.task.isEncoderDecoder {
 		batch.slots = 4

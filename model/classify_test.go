@@ -153,18 +153,18 @@ func TestTasksThatDoNotFitAreRefused(t *testing.T) {
 		want []string // parts of the error, or nil if the task fits
 	}{
 		{"gpt2-cls", Settings{}, nil},
-		{"gpt2-cls", Settings{Objective: job.Objective{TaskType: tasks.SeqCls}}, nil},
-		{"gpt2-cls", Settings{Objective: job.Objective{TaskType: tasks.SeqCls, Labels: labels}}, nil},
+		{"gpt2-cls", Settings{TaskType: tasks.SeqCls}, nil},
+		{"gpt2-cls", Settings{TaskType: tasks.SeqCls, Labels: labels}, nil},
 		{"gpt2-cls", Settings{
 			Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"positive", "neutral", "negative"}},
 		}, []string{"another order"}},
-		{"bert-cls", Settings{Objective: job.Objective{TaskType: tasks.MaskedLM}}, []string{"needs the head of a language model"}},
+		{"bert-cls", Settings{TaskType: tasks.MaskedLM}, []string{"needs the head of a language model"}},
 		{"gpt2", Settings{}, nil},
-		{"gpt2", Settings{Objective: job.Objective{TaskType: tasks.SeqCls}}, []string{"at least two labels"}},
+		{"gpt2", Settings{TaskType: tasks.SeqCls}, []string{"at least two labels"}},
 		{"gpt2", Settings{
 			Objective: job.Objective{TaskType: tasks.SeqCls, Labels: labels, ClassWeights: []float64{1, 2}},
 		}, []string{"class_weights", "3 labels"}},
-		{"gpt2", Settings{Objective: job.Objective{TaskType: tasks.Seq2SeqLM}}, []string{"seq2seq_lm", "encoder"}},
+		{"gpt2", Settings{TaskType: tasks.Seq2SeqLM}, []string{"seq2seq_lm", "encoder"}},
 	} {
 		tt.spec.Method = "full"
 		tt.spec.BaseModel = "testdata/" + tt.dir

@@ -81,7 +81,7 @@ func (s *Session) Sample(prompts [][]int32, c Sampling) (all []Completion, err e
 
 // sample generates answers token by token. It calls choose for each row, and stops when no row needs more tokens.
 func (s *Session) sample(prompts [][]int32, c Sampling, choose func(row int, logProbs []float32) (token int32, more bool)) (err error) {
-	config := decoding.Config{Strategy: decoding.Strategy{NumBeams: c.Answers}, Yield: c.Yield}
+	config := decoding.Config{NumBeams: c.Answers, Yield: c.Yield}
 	g := generation{session: s, config: config, rows: c.Prompts, length: c.Length, slots: c.Length + c.MaxTokens}
 	b := g.newTextBatch(prompts)
 	b.logProbs = true

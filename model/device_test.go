@@ -238,7 +238,7 @@ func TestFlashAttentionIsRefusedWhereItCannotApply(t *testing.T) {
 		model *Model
 		spec  Settings
 	}{
-		"only for decoder-only": {openModel(t, be, "bert-mlm"), Settings{Tuning: job.Tuning{Method: "full"}}},
+		"only for decoder-only": {openModel(t, be, "bert-mlm"), Settings{Method: "full"}},
 		"sample_packing": {modelOf(t, be, deepLlama), Settings{
 			Tokenization: job.Tokenization{SamplePacking: true},
 			Tuning:       job.Tuning{Method: "full"},

@@ -23,7 +23,7 @@ var (
 
 // loraOf returns method lora with valid settings.
 func loraOf(l job.LoRA) nn.Method {
-	m, err := methods.New(methods.Settings{Tuning: job.Tuning{Method: "lora", LoRA: &l}})
+	m, err := methods.New(methods.Settings{Method: "lora", LoRA: &l})
 	if err != nil {
 		panic(err)
 	}

@@ -49,7 +49,7 @@ func TestSameGradientWithoutSharedMemory(t *testing.T) {
 		}
 		defer m.Close()
 
-		s, err := m.NewSession(Settings{Tuning: job.Tuning{Method: "full"}})
+		s, err := m.NewSession(Settings{Method: "full"})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -155,7 +155,7 @@ func TestTasksMustFitTheArchitecture(t *testing.T) {
 // length.
 func TestDecoderBatches(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "t5")
-	s, err := m.NewSession(Settings{Tuning: job.Tuning{Method: "full"}})
+	s, err := m.NewSession(Settings{Method: "full"})
 	if err != nil {
 		t.Fatal(err)
 	}

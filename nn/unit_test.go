@@ -27,7 +27,7 @@ func TestABlockUsesOnlyItsInputs(t *testing.T) {
 			shape := shapes.Make(dtypes.Float32, 4)
 			p := NewParams(g, noMethod{}, func(d Decl) *Node { return Parameter(g, d.Name, shape) }, nil)
 			number := Parameter(g, "number", shapes.Make(dtypes.Uint32, 2))
-			u := &UnitBuilder{Unit: Unit{Stack: 0, Layer: 1}, In: []*Node{Parameter(g, "x", shape)}, Number: number}
+			u := &UnitBuilder{Stack: 0, Layer: 1, In: []*Node{Parameter(g, "x", shape)}, Number: number}
 
 			defer func() {
 				thrown := recover()

@@ -47,9 +47,9 @@ func TestGroupLossesMatchFiniteDifferences(t *testing.T) {
 		{recipe.ForTask(job.Objective{MatryoshkaDims: []int{4, 2}}, tasks.Embedding), 4, 6},
 		{recipe.ForTask(job.Objective{MatryoshkaDims: []int{3}}, tasks.Similarity), 2, 6},
 		{recipe.ForTask(job.Objective{}, tasks.Reranker), 3, 1},
-		{recipe.ForTask(job.Objective{Scoring: job.Scoring{Loss: job.Loss{LossType: job.SoftmaxLoss}}}, tasks.Reranker), 5, 1},
+		{recipe.ForTask(job.Objective{LossType: job.SoftmaxLoss}, tasks.Reranker), 5, 1},
 		{recipe.ForTask(job.Objective{}, tasks.Reward), 2, 1},
-		{recipe.ForTask(job.Objective{Scoring: job.Scoring{Loss: job.Loss{RPOAlpha: 0.5}}}, tasks.DPO), 2, 4},
+		{recipe.ForTask(job.Objective{RPOAlpha: 0.5}, tasks.DPO), 2, 4},
 		{recipe.ForTask(job.Objective{}, tasks.SimPO), 2, 4},
 		{recipe.ForTask(job.Objective{}, tasks.ORPO), 2, 4},
 	} {
@@ -88,7 +88,7 @@ func TestFalseNegativesAreMasked(t *testing.T) {
 	group := func(class int32, texts ...int32) Group {
 		g := Group{Class: class}
 		for i, text := range texts {
-			g.Rows = append(g.Rows, Row{Row: shard.Row{Tokens: []int32{text}, Target: float32(i % 2)}})
+			g.Rows = append(g.Rows, Row{Tokens: []int32{text}, Target: float32(i % 2)})
 		}
 		return g
 	}
@@ -113,7 +113,7 @@ func TestGRPOWeighsTokensByAdvantageAndRatio(t *testing.T) {
 	}
 
 	g := Group{Rows: []Row{answer(1, []float64{-1, -2, -1}, []float64{-1, -1, -4}), answer(0, []float64{-1}, []float64{-1})}}
-	s := OfGroups(recipe.ForTask(job.Objective{Scoring: job.Scoring{Graders: make([]job.Grader, 1)}}, tasks.GRPO), []Group{g})
+	s := OfGroups(recipe.ForTask(job.Objective{Graders: make([]job.Grader, 1)}, tasks.GRPO), []Group{g})
 
 	a := 0.5 / (math.Sqrt(0.5) + 1e-4)
 	got := append(g.Rows[0].Gradient, g.Rows[1].Gradient...)

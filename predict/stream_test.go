@@ -16,12 +16,11 @@ import (
 	"carillon/export/infertest"
 	"carillon/job"
 	"carillon/predict"
-	"carillon/predict/infer"
 	"carillon/run"
 )
 
 // These tests use a language model, whose chunks have 64 inputs.
-var oneToken = predict.Options{GenerationConfig: infer.GenerationConfig{MaxNewTokens: 1}}
+var oneToken = predict.Options{MaxNewTokens: 1}
 
 // numbered returns n lines in a format that takes the number of the line.
 func numbered(n int, format string) string {

@@ -32,7 +32,7 @@ func TestHealth(t *testing.T) {
 			var h Health
 			var got []string
 			for step := uint64(1); step <= 60; step++ {
-				m := train.Metrics{StepInfo: train.StepInfo{Step: step}, Loss: tt.loss(float64(step))}
+				m := train.Metrics{Step: step, Loss: tt.loss(float64(step))}
 				if tt.validation != nil && step%10 == 0 {
 					m.EvalLoss = new(tt.validation(float64(step)))
 				}

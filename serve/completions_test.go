@@ -33,7 +33,7 @@ func predicted(t *testing.T, path string, tokens int, texts ...string) (rows []r
 
 	var out bytes.Buffer
 	inputs := schema.Texts(texts...)
-	o := carillon.PredictOptions{GenerationConfig: carillon.GenerationConfig{MaxNewTokens: tokens}}
+	o := carillon.PredictOptions{MaxNewTokens: tokens}
 	must(0, m.Table(inputs, must(m.PredictInputs(t.Context(), inputs, o))).WriteJSON(&out))
 
 	for line := range strings.Lines(out.String()) {

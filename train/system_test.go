@@ -152,7 +152,7 @@ func (m *member) strike(ctx context.Context, step uint64, hop allreduce.Hop, _ [
 // start starts a node from the newest checkpoint, if there is one.
 func (s *system) start(name string, change ...func(*Config)) *member {
 	s.t.Helper()
-	m := &member{s: s, name: name, id: s.nodeID(name), done: make(chan struct{}), fakeModel: fakeModel{pace: 10 * time.Millisecond}}
+	m := &member{s: s, name: name, id: s.nodeID(name), done: make(chan struct{}), pace: 10 * time.Millisecond}
 	m.Process = s.net.Start(m.id, name)
 	m.BeforeExchange = m.strike
 

@@ -27,8 +27,8 @@ func TestEveryFieldHasABound(t *testing.T) {
 		case reflect.Pointer, reflect.Slice:
 			walk(of.Elem(), key)
 		case reflect.Struct:
-			for i := range of.NumField() {
-				walk(of.Field(i).Type, of.Name()+"."+of.Field(i).Name)
+			for field := range of.Fields() {
+				walk(field.Type, of.Name()+"."+field.Name)
 			}
 		default:
 			if hasRow == slices.Contains(setByLeader, key) {

@@ -146,7 +146,7 @@ func each(ps []*fakeNode, fn func(*fakeNode)) {
 }
 
 func record(step uint64) train.Record {
-	return train.Record{StepInfo: train.StepInfo{Step: step, Digest: digestAt(step)}, Counters: allreduce.Counters{4, 2, 10 << 20}}
+	return train.Record{Step: step, Digest: digestAt(step), Counters: allreduce.Counters{4, 2, 10 << 20}}
 }
 
 func digestAt(step uint64) string { return fmt.Sprintf("%064d", step) }

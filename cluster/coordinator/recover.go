@@ -38,7 +38,7 @@ func FindSources(ctx context.Context, dir string, store objstore.Store, id *pki.
 		if err != nil {
 			refused = append(refused, fmt.Errorf("%s: %w", path, err))
 		} else {
-			found = append(found, Source{Backup: backup.Backup{State: state}, Where: path})
+			found = append(found, Source{State: state, Where: path})
 		}
 	}
 	if store == nil {

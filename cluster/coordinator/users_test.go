@@ -25,7 +25,7 @@ func TestWhoMayChangeWhat(t *testing.T) {
 	c := newTestCluster(t, pkitest.New(t), "c1")
 	submission := func(id job.ID) wire.JobInfo { return wire.JobInfo{ID: id, Spec: testSpec(t, nil), Identity: "ee"} }
 	hold := func(id job.ID) api.UpdateRequest {
-		return api.UpdateRequest{Job: id, Update: ledger.Update{Held: new(true)}}
+		return api.UpdateRequest{Job: id, Held: new(true)}
 	}
 	const notBobs, noAdmin = "belongs to alice", "role admin"
 
@@ -51,7 +51,7 @@ func TestWhoMayChangeWhat(t *testing.T) {
 		{"user/alice", "alice", api.VerbRestore, "j@alice", ""},
 		{"user/bob", "bob", api.VerbClear, "m1", noAdmin},
 		{"user/bob", "bob", api.VerbLimit, ledger.LimitsUpdate{Priority: new(9)}, noAdmin},
-		{"server/web", "alice", api.VerbUpdate, api.UpdateRequest{Job: "ftjob", Update: ledger.Update{Priority: new(9)}}, "at most 0"},
+		{"server/web", "alice", api.VerbUpdate, api.UpdateRequest{Job: "ftjob", Priority: new(9)}, "at most 0"},
 		{"user/bob", "bob", api.VerbDrain, "m1", noAdmin},
 		{"user/bob", "bob", api.VerbRemove, "c1", noAdmin},
 		{"server/web", "ops", api.VerbRevoke, "user/alice", noAdmin},

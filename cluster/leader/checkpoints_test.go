@@ -15,7 +15,7 @@ var twoChunks = checkpoint.ChunkSize + 10
 
 func storedChunks(step uint64, digest string, indices ...int) (out []wire.StoredChunk) {
 	for _, i := range indices {
-		p := wire.StoredChunk{Step: step, Digest: digest, Chunk: checkpoint.Chunk{Index: i, SHA256: fmt.Sprintf("%064d", i)}}
+		p := wire.StoredChunk{Step: step, Digest: digest, Index: i, SHA256: fmt.Sprintf("%064d", i)}
 		switch i {
 		case wire.FullState:
 			p.Size = twoChunks

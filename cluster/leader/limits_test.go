@@ -100,7 +100,7 @@ func TestTheListOfJobsFitsIntoAMessage(t *testing.T) {
 func TestReportsOfAMemberHaveBounds(t *testing.T) {
 	chunk := func(step uint64, index int, size int64) []wire.StoredChunk {
 		return []wire.StoredChunk{
-			{Step: step, Digest: digestAt(step), Chunk: checkpoint.Chunk{Index: index, Size: size, SHA256: digestAt(0)}},
+			{Step: step, Digest: digestAt(step), Index: index, Size: size, SHA256: digestAt(0)},
 		}
 	}
 

@@ -322,7 +322,7 @@ func TestAVoteReachesAVoterThatHasRestarted(t *testing.T) {
 	voter := ps[(first+2)%3]
 
 	ask := func() {
-		request := &raft.RequestPreVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+		request := &raft.RequestPreVoteRequest{ProtocolVersion: raft.ProtocolVersionMax}
 		reply := &raft.RequestPreVoteResponse{}
 		if err := candidate.transport.RequestPreVote(raft.ServerID(voter.ID), raft.ServerAddress(voter.Addr), request, reply); err != nil {
 			t.Fatal(err)

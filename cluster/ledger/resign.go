@@ -78,7 +78,7 @@ func (l *Ledger) watchCandidate(self string) {
 			continue
 		}
 
-		heartbeat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: term}
+		heartbeat := &raft.AppendEntriesRequest{ProtocolVersion: raft.ProtocolVersionMax, Term: term}
 		_ = l.transport.AppendEntries(raft.ServerID(self), listener, heartbeat, &raft.AppendEntriesResponse{}) // The loop tries again.
 	}
 }

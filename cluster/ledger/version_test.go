@@ -110,7 +110,7 @@ func TestVoterOfAnotherProtocolIsNotHeard(t *testing.T) {
 	}
 
 	askForVote := func(from *Ledger) error {
-		request := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+		request := &raft.RequestVoteRequest{ProtocolVersion: raft.ProtocolVersionMax}
 		return from.transport.RequestVote(raft.ServerID(ps[0].ID), raft.ServerAddress(ps[0].Addr), request, &raft.RequestVoteResponse{})
 	}
 	testtool.Until(t, "an answer to the same protocol", func() bool { return askForVote(all[1]) == nil })

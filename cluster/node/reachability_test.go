@@ -65,7 +65,7 @@ func TestAnUnreachableNodeExitsForARestart(t *testing.T) {
 				case out:
 					n.offerRoster(r)
 				case step:
-					n.Stepped(train.Record{StepInfo: train.StepInfo{Seconds: 0.1}})
+					n.Stepped(train.Record{Seconds: 0.1})
 				case fetched:
 					n.Stepped(train.Record{})
 				case unanswered:

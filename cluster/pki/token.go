@@ -110,12 +110,12 @@ func verifyToken(secret []byte, s string, now time.Time) (Token, error) {
 
 // hasValidMAC verifies the HMAC of a well-formed token, which has the form TEXT.MAC.
 func hasValidMAC(secret []byte, token string) bool {
-	dot := strings.LastIndexByte(token, '.')
-	mac, err := base64.RawURLEncoding.DecodeString(token[dot+1:])
+	text, encodedMAC, _ := strings.CutLast(token, ".")
+	mac, err := base64.RawURLEncoding.DecodeString(encodedMAC)
 	if err != nil {
 		return false
 	}
-	return hmac.Equal(mac, sign(secret, token[:dot]))
+	return hmac.Equal(mac, sign(secret, text))
 }
 
 func sign(secret []byte, text string) []byte {

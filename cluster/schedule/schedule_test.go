@@ -20,7 +20,7 @@ var a10 = Hardware{Kind: "cuda NVIDIA A10G", Nodes: 1, Devices: 1, Memory: 16e9,
 func cluster(jobs, machines string) Cluster {
 	c := Cluster{Usage: map[string]float64{}}
 	for _, id := range jobs {
-		j := Job{ID: job.ID(id), Owner: "bob", Needs: Needs{Lanes: 8, MinNodes: 1, MaxNodes: 8}, Startup: time.Minute}
+		j := Job{ID: job.ID(id), Owner: "bob", Lanes: 8, MinNodes: 1, MaxNodes: 8, Startup: time.Minute}
 		if id <= 'c' {
 			j.Owner = "ann"
 		}

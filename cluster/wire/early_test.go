@@ -19,7 +19,7 @@ func TestAPlanKeepsTheEarlyFramesOfItsBase(t *testing.T) {
 
 	for i, want := range []int{1, 0, 1} {
 		n := number(uint32(2 + i))
-		l.keepEarly(frame{trailer: trailer{roster: n}, from: peers[0].ID})
+		l.keepEarly(frame{roster: n, from: peers[0].ID})
 		if got := len(l.takeEarly(n)); got != want {
 			t.Errorf("roster %v has %d early frames, want %d", n, got, want)
 		}

@@ -112,7 +112,7 @@ func madeUp(t testing.TB, columns string, n int, seed uint64) []records.Record {
 	for row := range n {
 		m := maker{Rand: random, row: row, length: 3 + random.IntN(12)}
 		fields := []string{}
-		for _, column := range strings.Fields(columns) {
+		for column := range strings.FieldsSeq(columns) {
 			at := strings.LastIndex(column, ":")
 			value, _ := json.Marshal(m.value(column[at+1:]))
 			fields = append(fields, fmt.Sprintf("%q:%s", column[:at], value))

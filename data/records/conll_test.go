@@ -34,7 +34,7 @@ func FuzzCoNLL(f *testing.F) {
 		layout := conllLayout{numbered: numberedStart.MatchString(text)}
 		layout.width = max(2, layout.widthOf(text))
 
-		c := conllReader{lineReader: lineReader{r: bufio.NewReader(strings.NewReader(text))}, conllLayout: layout}
+		c := conllReader{r: bufio.NewReader(strings.NewReader(text)), conllLayout: layout}
 		for range strings.Count(text, "\n") + 2 {
 			r, err := c.next()
 			if err == io.EOF {

@@ -26,13 +26,12 @@ func fuzzRecords(t *testing.T, name string, data []byte, d job.Dataset) []Record
 	var list []Record
 	for range 2*len(data) + 1<<16 { // A compressed file may have more records than bytes.
 		r, err := reader.next()
-		var rowErr *Error
 		switch {
 		case err == io.EOF:
 			return list
 		case err != nil:
 			checkNamesFile(t, name, err)
-			if !errors.As(err, &rowErr) {
+			if _, ok := errors.AsType[*Error](err); !ok {
 				return list
 			}
 		default:

@@ -34,7 +34,7 @@ type Input struct {
 func Texts(texts ...string) []Input {
 	inputs := make([]Input, len(texts))
 	for i, text := range texts {
-		inputs[i] = Input{Text: text, Record: records.Record{Fields: map[string]any{"text": text}}}
+		inputs[i] = Input{Text: text, Fields: map[string]any{"text": text}}
 	}
 	return inputs
 }

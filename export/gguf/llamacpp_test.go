@@ -11,7 +11,6 @@ import (
 	"carillon/backend"
 	"carillon/internal/floatbytes"
 	"carillon/internal/testtool"
-	"carillon/job"
 	"carillon/model"
 )
 
@@ -81,7 +80,7 @@ func lastLogits(t *testing.T, dir string, tokens []int32) (last []float32) {
 	defer be.Close()
 	m := must(model.Load(be, dir, model.Options{}))
 	defer m.Close()
-	s := must(m.NewSession(model.Settings{Tuning: job.Tuning{Method: "full"}}))
+	s := must(m.NewSession(model.Settings{Method: "full"}))
 	defer s.Close()
 
 	must(0, s.EachLogits(append(tokens, 0), nil, func(position int, logits []float32) {

@@ -104,7 +104,7 @@ func Adapter(be *backend.Backend, base, dir string, scale float32) error {
 		}
 	}
 
-	info := export.AdapterInfo{Settings: export.Settings{Tuning: settings.Tuning}, Base: base, FanInFanOut: true}
+	info := export.AdapterInfo{Tuning: settings.Tuning, Base: base, FanInFanOut: true}
 	_, err = export.Adapter(dir, info, tensors)
 	return err
 }

@@ -11,7 +11,6 @@ import (
 	"carillon/backend"
 	"carillon/internal/safetensors"
 	"carillon/internal/tokenizer/tokenizertest"
-	"carillon/job"
 	"carillon/model"
 )
 
@@ -42,7 +41,7 @@ func Scripted(be *backend.Backend, dir, script string, special ...string) error 
 	}
 	tokens := tok.Encode(script, nil)
 
-	tensors, err := tensorsOf(be, dir, model.Options{ReinitWeights: true}, model.Settings{Tuning: job.Tuning{Method: "full"}})
+	tensors, err := tensorsOf(be, dir, model.Options{ReinitWeights: true}, model.Settings{Method: "full"})
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,6 @@ import (
 	"carillon/export"
 	"carillon/internal/bounded"
 	"carillon/internal/tokenizer"
-	"carillon/job"
 	"carillon/model"
 )
 
@@ -47,7 +46,7 @@ func describeModel(r *Report) error {
 // problem, because it can be used for training from scratch.
 func (r *Report) readModel() {
 	fromScratch := r.SHA256 == "" && r.Problem == "" && !r.pickled()
-	settings := model.Settings{Model: job.Model{BaseModel: r.Dir, ReinitWeights: fromScratch}}
+	settings := model.Settings{BaseModel: r.Dir, ReinitWeights: fromScratch}
 	f, err := model.Inspect(settings)
 	if err != nil {
 		r.setProblem(err)

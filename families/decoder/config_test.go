@@ -2,6 +2,7 @@ package decoder
 
 import (
 	"encoding/json"
+	"maps"
 	"math"
 	"os"
 	"path/filepath"
@@ -18,9 +19,7 @@ func parse(t *testing.T, changes map[string]any) (Model, error) {
 		"model_type": "llama", "vocab_size": 256, "hidden_size": 32, "intermediate_size": 72, "num_hidden_layers": 4,
 		"num_attention_heads": 4, "max_position_embeddings": 128,
 	}
-	for key, value := range changes {
-		fields[key] = value
-	}
+	maps.Copy(fields, changes)
 
 	data, err := json.Marshal(fields)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -51,9 +52,7 @@ func (c Client) do(ctx context.Context, method, address string, body []byte, hea
 		return nil, err
 	}
 	req.Header = c.header(address)
-	for name, values := range header {
-		req.Header[name] = values
-	}
+	maps.Copy(req.Header, header)
 
 	resp, err := download.Client.Do(req)
 	if err != nil {

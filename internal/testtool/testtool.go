@@ -91,8 +91,7 @@ func runCommand(dir, name string, args ...string) (string, error) {
 	cmd.Env = append(os.Environ(), "GOGC=400") // The compiler is faster with more memory.
 	out, err := cmd.Output()
 
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = fmt.Errorf("%w: %s", err, exit.Stderr)
 	}
 	return strings.TrimSpace(string(out)), err

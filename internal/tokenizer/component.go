@@ -68,8 +68,7 @@ func (p *component) read(dst any) error {
 
 // optionError turns an error of encoding/json into one that a user understands.
 func optionError(err error) error {
-	var kind *json.UnmarshalTypeError
-	if errors.As(err, &kind) {
+	if kind, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		return fmt.Errorf("option %q is a JSON %s, expected %s", kind.Field, kind.Value, bounded.DescribeJSONType(kind.Type))
 	}
 	if name, ok := strings.CutPrefix(err.Error(), "json: unknown field "); ok {

@@ -111,8 +111,7 @@ func (p *filePiece) UnmarshalJSON(data []byte) error {
 
 // withFieldName adds the field's name to a type error of encoding/json.
 func withFieldName(field string, err error) error {
-	var kind *json.UnmarshalTypeError
-	if errors.As(err, &kind) {
+	if kind, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		return fmt.Errorf("field %q is a JSON %s, expected %s", field, kind.Value, bounded.DescribeJSONType(kind.Type))
 	}
 	return err

@@ -2,6 +2,7 @@ package tokenizer
 
 import (
 	"encoding/json"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,9 +22,7 @@ func copyTokenizer(t *testing.T, name string, change map[string]any) (dir string
 	if err := json.Unmarshal(data, &keys); err != nil {
 		t.Fatal(err)
 	}
-	for key, value := range change {
-		keys[key] = value
-	}
+	maps.Copy(keys, change)
 
 	writeJSON(t, filepath.Join(dir, FileName), keys)
 	return dir

@@ -121,7 +121,7 @@ func slowBPE(dir, class string) (data []byte, err error) {
 	}
 
 	merges := []string{}
-	for _, line := range strings.Split(string(text), "\n") {
+	for line := range strings.SplitSeq(string(text), "\n") {
 		line = strings.TrimSuffix(line, "\r")
 		if line != "" && !strings.HasPrefix(line, "#version") {
 			merges = append(merges, line)

@@ -35,9 +35,9 @@ func fromModule(recorded string) string {
 		return strings.TrimPrefix(recorded, "v")
 	}
 
-	i := strings.LastIndex(recorded, "-")
-	if i < 0 {
+	_, commit, found := strings.CutLast(recorded, "-")
+	if !found {
 		return release + "+dev"
 	}
-	return release + "+" + strings.ReplaceAll(recorded[i+1:], "+", ".")
+	return release + "+" + strings.ReplaceAll(commit, "+", ".")
 }

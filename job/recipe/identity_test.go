@@ -172,7 +172,7 @@ func FuzzDecodeSpec(f *testing.F) {
 
 // A run cannot be resumed by a version that would compute different results.
 func TestRunsOfVersionsWithOtherBitsAreRefused(t *testing.T) {
-	spec := job.Spec{Tuning: job.Tuning{Method: "full"}, Batching: job.Batching{Seed: 3}}
+	spec := job.Spec{Method: "full", Seed: 3}
 	base := [32]byte{1}
 	data := [32]byte{2}
 	check := func(identity string) error {

@@ -226,9 +226,9 @@ func TestParseMethodSections(t *testing.T) {
 				Optimization: job.Optimization{LearningRate: 5e-5},
 			},
 		},
-		{"method: ia3", job.Spec{Tuning: job.Tuning{IA3: &job.IA3{}}, Optimization: job.Optimization{LearningRate: 1e-3}}},
-		{"method: bitfit", job.Spec{Optimization: job.Optimization{LearningRate: 5e-4}}},
-		{"method: feature", job.Spec{Optimization: job.Optimization{LearningRate: 3e-4}}},
+		{"method: ia3", job.Spec{IA3: &job.IA3{}, LearningRate: 1e-3}},
+		{"method: bitfit", job.Spec{LearningRate: 5e-4}},
+		{"method: feature", job.Spec{LearningRate: 3e-4}},
 		{"method: feature\ntask_type: seq_cls", job.Spec{
 			Optimization: job.Optimization{LearningRate: 1},
 		}},

@@ -13,21 +13,21 @@ func TestBadSettingsAreRefused(t *testing.T) {
 	lora := func(change func(*job.LoRA)) job.Spec {
 		l := job.LoRA{R: 8, LoraAlpha: 16, LoraDropout: 0.05, TargetModules: []string{"c_attn"}}
 		change(&l)
-		return job.Spec{Tuning: job.Tuning{Method: "lora", LoRA: &l}}
+		return job.Spec{Method: "lora", LoRA: &l}
 	}
 	bottleneck := func(b job.Bottleneck) job.Spec {
 		b.Architecture = "seq_bn"
-		return job.Spec{Tuning: job.Tuning{Method: "adapter", Bottleneck: &b}}
+		return job.Spec{Method: "adapter", Bottleneck: &b}
 	}
-	prompt := func(p job.Prompt) job.Spec { return job.Spec{Tuning: job.Tuning{Method: "prompt", Prompt: &p}} }
-	prefix := func(p job.Prefix) job.Spec { return job.Spec{Tuning: job.Tuning{Method: "prefix", Prefix: &p}} }
+	prompt := func(p job.Prompt) job.Spec { return job.Spec{Method: "prompt", Prompt: &p} }
+	prefix := func(p job.Prefix) job.Spec { return job.Spec{Method: "prefix", Prefix: &p} }
 
 	for _, tt := range []struct {
 		spec job.Spec
 		want string // the beginning of the error; "" for none
 	}{
-		{job.Spec{Tuning: job.Tuning{Method: "full"}}, ""},
-		{job.Spec{Tuning: job.Tuning{Method: "lora"}}, "lora: missing"},
+		{job.Spec{Method: "full"}, ""},
+		{job.Spec{Method: "lora"}, "lora: missing"},
 		{lora(func(l *job.LoRA) {}), ""},
 		{lora(func(l *job.LoRA) { l.R = 0 }), "lora.r: 0"},
 		{lora(func(l *job.LoRA) { l.LoraAlpha = math.NaN() }), "lora.lora_alpha: NaN"},

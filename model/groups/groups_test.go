@@ -54,7 +54,7 @@ func newFixture(t *testing.T, be *backend.Backend, dir string, task tasks.Task, 
 	spec.Pooling = "mean"
 
 	m := must(model.Load(be, "../testdata/"+dir, spec.Options()))
-	f := fixture{Objective: Objective{Settings: spec}, session: must(m.NewSession(spec))}
+	f := fixture{Settings: spec, session: must(m.NewSession(spec))}
 	t.Cleanup(func() { must(0, errors.Join(f.session.Close(), m.Close())) })
 
 	f.start = f.session.Initial()
@@ -125,7 +125,7 @@ func TestGradientIsThatOfTheLoss(t *testing.T) {
 		spec model.Settings
 		rows int
 	}{
-		{"bert-base", tasks.Embedding, model.Settings{Tuning: job.Tuning{Method: "full"}}, 3},
+		{"bert-base", tasks.Embedding, model.Settings{Method: "full"}, 3},
 		{"llama", tasks.Similarity, lora, 2},
 		{"bert-base", tasks.Reranker, lora, 3},
 		{"llama", tasks.Reward, lora, 2},
@@ -212,7 +212,7 @@ func TestSamplerAndTrainerHaveEqualLogProbabilities_XLA(t *testing.T) {
 // The step divides by the number of pairs, so the same pair twice must give twice the gradient, also of the load-balancing loss.
 func TestTheBalancingLossCountsPairs(t *testing.T) {
 	norm := func(coefficient float64, pairs int) float64 {
-		spec := model.Settings{Tuning: job.Tuning{Method: "full"}, Objective: job.Objective{RouterAuxLossCoef: &coefficient}}
+		spec := model.Settings{Method: "full", RouterAuxLossCoef: &coefficient}
 		f := newFixture(t, backendtest.Go(t), "families/models/mixtral", tasks.DPO, spec)
 
 		batch := shard.Batch{Len: 8, Rows: 2 * pairs, Groups: slices.Repeat(batchesOf(2)[1].Groups, pairs)}

@@ -50,7 +50,7 @@ func (b *Base) Alone(task tasks.Task, labels []string) (*Model, error) {
 		return nil, err
 	}
 
-	settings := model.Settings{Objective: job.Objective{TaskType: cmp.Or(task, recorded), Labels: labels}}
+	settings := model.Settings{TaskType: cmp.Or(task, recorded), Labels: labels}
 	hasOwnLabels := labels == nil || slices.Equal(labels, classifier.Labels)
 	hasClassifierTask := classifier.TaskType != "" && settings.TaskType == classifier.TaskType
 	if hasClassifierTask && hasOwnLabels {
@@ -76,7 +76,7 @@ func (b *Base) AtStart(training model.Settings) (_ *Model, err error) {
 		return nil, err
 	}
 
-	settings := model.Settings{Objective: job.Objective{TaskType: training.TaskType, Temperature: training.Temperature}}
+	settings := model.Settings{TaskType: training.TaskType, Temperature: training.Temperature}
 	if training.InitFrom != "" || job.MethodNamed(training.Method).ChangesOutput {
 		settings.Tuning = training.Tuning
 		settings.Seed = training.Seed

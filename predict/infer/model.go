@@ -23,7 +23,7 @@ type Model struct {
 // PortableInput returns Input with this model's chat template filled in. Another model then formats prompts the
 // same way, even if its own template differs.
 func (a *Model) PortableInput() job.InputFormat {
-	return a.Input.Or(job.InputFormat{Formatting: job.Formatting{ChatTemplate: a.tok.ChatTemplate()}})
+	return a.Input.Or(job.InputFormat{ChatTemplate: a.tok.ChatTemplate()})
 }
 
 // Name returns the adapter's name, or BaseName for a model without an adapter.

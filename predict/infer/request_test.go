@@ -74,7 +74,7 @@ func TestConversations(t *testing.T) {
 	messages := []chat.Message{{Role: "system", Content: "ring"}, {Role: "user", Content: "bell"}}
 	a := open(t, be, base, "")
 	requests := []infer.Request{
-		{Model: a, Conversation: chat.Conversation{Messages: messages}}, {Model: a, Prompt: "ring:bell>"}, {Model: a, Prompt: "ring"},
+		{Model: a, Messages: messages}, {Model: a, Prompt: "ring:bell>"}, {Model: a, Prompt: "ring"},
 	}
 
 	_, err := infer.Generate(t.Context(), requests, infer.GenerationConfig{MaxNewTokens: 8})
@@ -94,7 +94,7 @@ func TestConversations(t *testing.T) {
 		t.Errorf("%+v, %v; want the first two to be one text, and the third another", answers, err)
 	}
 
-	empty := []infer.Request{{Model: a, Conversation: chat.Conversation{Messages: []chat.Message{}}}}
+	empty := []infer.Request{{Model: a, Messages: []chat.Message{}}}
 	_, err = infer.Generate(t.Context(), empty, infer.GenerationConfig{ChatTemplate: template, MaxNewTokens: 1})
 	if err == nil || !strings.Contains(err.Error(), "no messages") {
 		t.Errorf("no messages: %v", err)

@@ -62,7 +62,7 @@ func TestADecoderAnswers(t *testing.T) {
 		}
 	}
 
-	sampledBeams := GenerationConfig{Strategy: decoding.Strategy{NumBeams: 2, Temperature: 1}}
+	sampledBeams := GenerationConfig{NumBeams: 2, Temperature: 1}
 	_, err := Generate(t.Context(), []Request{{Model: a, Prompt: "bell"}}, sampledBeams)
 	if err == nil || !strings.Contains(err.Error(), "2 beams") {
 		t.Errorf("beams that draw: %v", err)

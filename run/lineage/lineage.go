@@ -122,7 +122,7 @@ type search struct {
 }
 
 func newSearch(env run.Env, examples []schema.Example) *search {
-	return &search{env: env, examples: examples, Leaks: Leaks{Trained: make([]bool, len(examples))}}
+	return &search{env: env, examples: examples, Trained: make([]bool, len(examples))}
 }
 
 func (s *search) warn(format string, args ...any) {

@@ -62,7 +62,7 @@ func judged(s *metrics.Scores, standing metrics.Standing) *metrics.Scores {
 }
 
 func TestARunWithoutSignalIsNotToldToGoOn(t *testing.T) {
-	training := Training{Record: run.Record{Task: tasks.GRPO}, Curve: make(run.Curve, fewSteps)}
+	training := Training{Task: tasks.GRPO, Curve: make(run.Curve, fewSteps)}
 	training.Spec.Datasets = []job.Dataset{{}}
 	for i := range training.Curve {
 		training.Curve[i].Objective = map[string]float64{"frac_reward_zero_std": 1}
@@ -148,7 +148,7 @@ func TestACollapseIsToldFromOverconfidence(t *testing.T) {
 func TestAModelThatOverfitsIsNotToldToTrainLonger(t *testing.T) {
 	for lastLoss, want := range map[float64]string{1.9: "Try more steps", 3: "Try more examples"} {
 		scores := judged(answered([2][2]int{{5, 5}, {5, 5}}), metrics.NoBetter)
-		training := Training{Record: run.Record{Steps: 10, Task: tasks.CausalLM, Scores: scores}}
+		training := Training{Steps: 10, Task: tasks.CausalLM, Scores: scores}
 		training.Spec.Datasets = []job.Dataset{{}}
 
 		for i := range 10 {

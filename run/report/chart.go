@@ -177,7 +177,7 @@ func (s Series) draw(p *plot.Plot, ink color.Color, joined bool) error {
 	if err != nil {
 		return err
 	}
-	bars := &plotter.YErrorBars{XYs: points.XYs, YErrors: points.YErrors, LineStyle: draw.LineStyle{Color: ink, Width: 1}}
+	bars := &plotter.YErrorBars{XYs: points.XYs, YErrors: points.YErrors, Color: ink, Width: 1}
 	line.Color = ink
 	line.Width = 1.5
 	dots.Color = ink

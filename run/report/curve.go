@@ -9,7 +9,6 @@ import (
 
 	"carillon/job/recipe"
 	"carillon/job/tasks"
-	"carillon/metrics"
 	"carillon/run"
 	"carillon/train"
 )
@@ -22,13 +21,13 @@ func Curve(steps []train.Metrics) Chart {
 	for _, m := range steps {
 		name = m.LossName()
 		if !m.Skipped {
-			trained = append(trained, Point{X: float64(m.Step), Estimate: metrics.Estimate{Value: name.Of(m.Loss)}})
+			trained = append(trained, Point{X: float64(m.Step), Value: name.Of(m.Loss)})
 		}
 		if m.Initial != nil && m.Initial.EvalLoss != nil {
-			validation = append(validation, Point{X: 0, Estimate: metrics.Estimate{Value: name.Of(*m.Initial.EvalLoss)}})
+			validation = append(validation, Point{X: 0, Value: name.Of(*m.Initial.EvalLoss)})
 		}
 		if m.EvalLoss != nil {
-			validation = append(validation, Point{X: float64(m.Step), Estimate: metrics.Estimate{Value: name.Of(*m.EvalLoss)}})
+			validation = append(validation, Point{X: float64(m.Step), Value: name.Of(*m.EvalLoss)})
 		}
 	}
 

@@ -23,7 +23,7 @@ func TestForgettingWarning(t *testing.T) {
 		end  string // the end of the warning, or "" for no warning
 	}{
 		{
-			job.Spec{Objective: job.Objective{TaskType: tasks.CausalLM}, Tuning: job.Tuning{Method: "lora"}},
+			job.Spec{TaskType: tasks.CausalLM, Method: "lora"},
 			"set kl_weight: 1, or replay such data during training, or export a merged model with a scale of 0.5",
 		},
 		{job.Spec{
@@ -31,7 +31,7 @@ func TestForgettingWarning(t *testing.T) {
 			Tuning:    job.Tuning{Method: "prefix"},
 		}, "skill, raise kl_weight, or replay such data during training"},
 		{
-			job.Spec{Objective: job.Objective{TaskType: tasks.SeqCls}, Tuning: job.Tuning{Method: "lora"}},
+			job.Spec{TaskType: tasks.SeqCls, Method: "lora"},
 			"on old.csv has grown by 0.3, above watch_limit 0.1; if it must keep that skill, replay such data during training",
 		},
 		{job.Spec{

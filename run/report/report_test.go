@@ -16,7 +16,7 @@ import (
 
 func steps() []train.Metrics {
 	return []train.Metrics{
-		{StepInfo: train.StepInfo{Step: 1, LearningRate: 0.001, Seconds: 0.5}, Loss: 2.5, GradNorm: 3, TokensPerSecond: 100},
+		{Step: 1, LearningRate: 0.001, Seconds: 0.5, Loss: 2.5, GradNorm: 3, TokensPerSecond: 100},
 		{
 			StepInfo: train.StepInfo{Step: 2, LearningRate: 0.0005, Seconds: 0.5}, Loss: 1.25, GradNorm: 1.5, TokensPerSecond: 200,
 			Evaluation: train.Evaluation{EvalLoss: new(1.75)},

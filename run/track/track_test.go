@@ -44,7 +44,7 @@ func newRun(t *testing.T) *run.Run {
 // curve returns the steps 1 to n, with a validation loss and accuracy after those that are evaluated.
 func curve(n uint64, evaluated ...uint64) (lines []train.Metrics) {
 	for i := range n {
-		lines = append(lines, train.Metrics{StepInfo: train.StepInfo{Step: i + 1}})
+		lines = append(lines, train.Metrics{Step: i + 1})
 	}
 	for _, step := range evaluated {
 		lines[step-1].EvalLoss = new(1.0)
@@ -93,8 +93,8 @@ func checkSteps(t *testing.T, what string, got []int64, want ...int64) {
 // testdata/events.tfevents was written by tensorboard 2.22 for the same steps.
 func TestEventsAreThoseOfTensorBoard(t *testing.T) {
 	steps := []train.Metrics{
-		{StepInfo: train.StepInfo{Step: 1, LearningRate: 0.001, Seconds: 0.5}, Loss: 2.5, GradNorm: 3, TokensPerSecond: 100},
-		{StepInfo: train.StepInfo{Step: 2, LearningRate: 0.0005, Seconds: 0.5}, Loss: 1.25, GradNorm: 1.5, TokensPerSecond: 200},
+		{Step: 1, LearningRate: 0.001, Seconds: 0.5, Loss: 2.5, GradNorm: 3, TokensPerSecond: 100},
+		{Step: 2, LearningRate: 0.0005, Seconds: 0.5, Loss: 1.25, GradNorm: 1.5, TokensPerSecond: 200},
 	}
 	steps[1].EvalLoss = new(1.75)
 	began := time.UnixMilli(1000_500)

@@ -3,7 +3,6 @@ package reproduce
 import (
 	"fmt"
 
-	"carillon/metrics"
 	"carillon/run"
 	"carillon/run/report"
 )
@@ -139,7 +138,7 @@ func addCurve(c *report.Chart, name string, curve run.Curve) {
 		m := curve[i]
 		c.Y = "training " + string(m.LossName())
 		loss := m.LossName().Of(m.Loss)
-		s.Points = append(s.Points, report.Point{X: float64(m.Step), Estimate: metrics.Estimate{Value: loss}})
+		s.Points = append(s.Points, report.Point{X: float64(m.Step), Value: loss})
 	}
 	c.Series = append(c.Series, s)
 }

@@ -104,7 +104,7 @@ func (t *Table) chart(m metrics.Metric) *report.Chart {
 			}
 
 			percent := math.Round(100 * t.Rungs[rung].Until)
-			s.Points = append(s.Points, report.Point{X: percent, Estimate: metrics.Estimate{Value: stage.Value}})
+			s.Points = append(s.Points, report.Point{X: percent, Value: stage.Value})
 			if isWinner {
 				c.Ticks = append(c.Ticks, percent)
 			}

@@ -9,11 +9,10 @@ import (
 	"testing"
 
 	"carillon/metrics"
-	"carillon/study/trial"
 )
 
 func spaceOf(t *testing.T, texts string) (s Space) {
-	for _, text := range strings.Fields(texts) {
+	for text := range strings.FieldsSeq(texts) {
 		d, err := ParseDimension(text)
 		s = append(s, d)
 		if err != nil {
@@ -127,7 +126,7 @@ func rowOf(name, failed string, scoresAndLosses ...float64) Row {
 	for pair := range slices.Chunk(scoresAndLosses, 2) {
 		e := metrics.Estimate{Value: pair[0], Low: pair[0] - 0.06, High: pair[0] + 0.06}
 		h := metrics.Headline{Metric: metrics.Accuracy, Estimate: e}
-		r.Rungs = append(r.Rungs, Stage{Score: trial.Score{Headline: h, Loss: pair[1]}})
+		r.Rungs = append(r.Rungs, Stage{Headline: h, Loss: pair[1]})
 	}
 	return r
 }

@@ -106,7 +106,7 @@ func (v *CrossValidation) chart(m metrics.Metric) *report.Chart {
 	folds := report.Series{}
 	for i, x := range v.Score.Folds {
 		c.Names = append(c.Names, strconv.Itoa(i+1))
-		folds.Points = append(folds.Points, report.Point{X: float64(i), Estimate: metrics.Estimate{Value: x}})
+		folds.Points = append(folds.Points, report.Point{X: float64(i), Value: x})
 	}
 
 	overall := report.Point{X: float64(len(c.Names)), Estimate: v.Score.Estimate}

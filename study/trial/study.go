@@ -89,7 +89,7 @@ func FoldsOf(r *carillon.Run) (folds []string, err error) {
 			continue
 		}
 
-		s := Series{Config: Config{Dir: r.Path(e.Name())}}
+		s := Series{Dir: r.Path(e.Name())}
 		study := Study{}
 		found, err := s.Load(jsonFile, &study)
 		if err != nil {

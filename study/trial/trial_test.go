@@ -29,7 +29,7 @@ func TestLearningCurveVerdict(t *testing.T) {
 		{metrics.Loss, 1.8, 2, 0.03, "More data of this kind would probably not help"},
 	} {
 		at := func(x float64) Score {
-			return Score{Headline: metrics.Headline{Estimate: metrics.Estimate{Value: x, Low: x - tt.margin, High: x + tt.margin}}}
+			return Score{Value: x, Low: x - tt.margin, High: x + tt.margin}
 		}
 		c := LearningCurve{
 			Metric: tt.metric,

@@ -26,7 +26,7 @@ func TestParseBenchmark(t *testing.T) {
 }
 
 func TestWindowsLeaveOutEvaluationsAndCheckpoints(t *testing.T) {
-	spec := job.Spec{Evaluation: job.Evaluation{EvalSteps: 6}, Saving: job.Saving{SaveSteps: 9}}
+	spec := job.Spec{EvalSteps: 6, SaveSteps: 9}
 	if got, err := windows(spec, 17, 2, 4); err != nil || !slices.Equal(got, []uint64{2, 6, 9, 12}) {
 		t.Errorf("windows begin after %v, %v", got, err)
 	}

@@ -73,8 +73,7 @@ func startup(ctx context.Context, exe, out string) (first, compile float64, err 
 		"--out", out, "--json")
 	text, err := cmd.Output()
 	if err != nil {
-		var exit *exec.ExitError
-		if errors.As(err, &exit) {
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 			text = exit.Stderr
 		}
 		return 0, 0, fmt.Errorf("%v: %w\n%s", cmd.Args, err, text)

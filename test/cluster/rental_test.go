@@ -189,7 +189,7 @@ func (r *rental) killAll(name string) {
 
 func (r *rental) pids(name string) (pids []int) {
 	out, _ := exec.Command("ip", "netns", "pids", r.hosts[name].ns).Output()
-	for _, field := range strings.Fields(string(out)) {
+	for field := range strings.FieldsSeq(string(out)) {
 		// A thread of this process has entered the namespace, to create its network device.
 		if pid, _ := strconv.Atoi(field); pid != os.Getpid() {
 			pids = append(pids, pid)

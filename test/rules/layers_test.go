@@ -31,7 +31,7 @@ var layers = []struct {
 func TestLayers(t *testing.T) {
 	layerOf := map[string]int{}
 	for i, l := range layers {
-		for _, folder := range strings.Fields(l.folders) {
+		for folder := range strings.FieldsSeq(l.folders) {
 			layerOf[folder] = i
 		}
 	}
@@ -60,7 +60,7 @@ func TestLayers(t *testing.T) {
 		}
 	}
 	for _, l := range layers {
-		for _, folder := range strings.Fields(l.folders) {
+		for folder := range strings.FieldsSeq(l.folders) {
 			if !seen[folder] {
 				t.Errorf("layers names %s, which holds no Go code", folder)
 			}
@@ -83,7 +83,7 @@ func TestTheDesignPageShowsTheLayers(t *testing.T) {
 	var rows []string
 	for line := range strings.Lines(strings.ReplaceAll(tree, "*.go", "./")) {
 		var folders []string
-		for _, word := range strings.Fields(line) {
+		for word := range strings.FieldsSeq(line) {
 			if folder, ok := strings.CutSuffix(word, "/"); ok {
 				folders = append(folders, folder)
 			}
@@ -96,7 +96,7 @@ func TestTheDesignPageShowsTheLayers(t *testing.T) {
 			t.Errorf("line %d of the tree in design.md should show the folders %s", i+1, l.folders)
 		}
 	}
-	for _, folder := range strings.Fields(strings.Join(rows, " ")) {
+	for folder := range strings.FieldsSeq(strings.Join(rows, " ")) {
 		if _, err := os.Stat(folder); err != nil {
 			t.Errorf("design.md shows a folder that does not exist: %v", err)
 		}

@@ -89,7 +89,7 @@ func (c defaultsCase) settings(t *testing.T, base string) map[string]string {
 	files := strings.NewReplacer("$DATA", data, "$MORE", c.task.file(t, 500, 30, "some more words "))
 
 	changes := append([]string{"method=" + c.method}, c.task.set...)
-	for _, change := range strings.Fields(c.set) {
+	for change := range strings.FieldsSeq(c.set) {
 		changes = append(changes, files.Replace(change))
 	}
 

@@ -38,11 +38,11 @@ func (f replayFlag) apply(cmd *cobra.Command, recipe carillon.Recipe) (carillon.
 func splitFraction(value string) (path string, fraction float64) {
 	_, err := os.Stat(value)
 	exists := err == nil
-	at := strings.LastIndex(value, "=")
-	if exists || at < 0 {
+	name, number, hasFraction := strings.CutLast(value, "=")
+	if exists || !hasFraction {
 		return value, job.ReplayWeight
 	}
 
-	fraction, _ = strconv.ParseFloat(value[at+1:], 64)
-	return value[:at], fraction
+	fraction, _ = strconv.ParseFloat(number, 64)
+	return name, fraction
 }

@@ -72,7 +72,7 @@ func commandsOf(path, text string) (all []string) {
 // wrong names the first verb or flag of a command that does not exist.
 func wrong(command string) string {
 	var words []string
-	for _, w := range strings.Fields(command) {
+	for w := range strings.FieldsSeq(command) {
 		if w == "&&" || w == "\\" || w == "&" || w == "…" {
 			break
 		}

@@ -12,7 +12,7 @@ import (
 
 func TestStatusLine_Race(t *testing.T) {
 	at := func(step uint64) run.Status {
-		m := train.Metrics{StepInfo: train.StepInfo{Step: step}, Loss: 0.5, TokensPerSecond: 4}
+		m := train.Metrics{Step: step, Loss: 0.5, TokensPerSecond: 4}
 		return run.Status{Steps: 120, Step: &m, ValidationLoss: new(0.5), Unit: "examples"}
 	}
 

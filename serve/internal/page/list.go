@@ -102,7 +102,7 @@ func (s shownRun) matches(search string) bool {
 	cells := []string{s.ID, s.Name(), s.Status(), s.Base, s.File, s.Job.Key, s.Result.Method}
 	row := strings.ToLower(strings.Join(cells, " "))
 
-	for _, word := range strings.Fields(strings.ToLower(search)) {
+	for word := range strings.FieldsSeq(strings.ToLower(search)) {
 		if !strings.Contains(row, word) {
 			return false
 		}
