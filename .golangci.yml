@@ -21,10 +21,13 @@ linters:
     exhaustive:
       # A new constant, such as a tasks.Output, must not fall into a branch that was written for others.
       default-signifies-exhaustive: false
-      # The first line matches the enums of other modules. Switches on the rest pick out a few values on purpose.
-      ignore-enum-types: "^reflect[.]|^[^/]+[.][^/]+/\
-        |/(enginetest.Call|errcode.Code|jinja.tagKind|jinja.tokenKind|job.State|keys.Role|metrics.Standing\
-        |model.programKind|run.TimelineEventKind|safetensors.DType|tasks.Task|tokenizer.kind)$"
+      ignore-types:
+        # These are the enums of other modules.
+        - ^reflect[.]
+        - ^[^/]+[.][^/]+/
+        # Switches on these pick out a few values on purpose.
+        - /(enginetest.Call|errcode.Code|jinja.tagKind|jinja.tokenKind|job.State|keys.Role|metrics.Standing)$
+        - /(model.programKind|run.TimelineEventKind|safetensors.DType|tasks.Task|tokenizer.kind)$
 
     lll:
       line-length: 140
