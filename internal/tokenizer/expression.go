@@ -39,7 +39,7 @@ func expression(expr string) (finder, error) {
 
 	return func(text string) [][]int {
 		if usesCategories {
-			text = textAs16(text)
+			text = textAsUnicode16(text)
 		}
 
 		found, err := re.FindAllStringIndex(text, -1)

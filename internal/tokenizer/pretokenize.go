@@ -147,7 +147,7 @@ func newMetaspace(p *component) (preTokenizer, error) {
 	return s, nil
 }
 
-// newDigits splits numbers from other text. With individual_digits, each digit is a word.
+// newDigits splits numbers from other text. With individual_digits, each digit is a word. The library uses Unicode 17 here.
 func newDigits(p *component) (preTokenizer, error) {
 	var o struct {
 		Individual bool `json:"individual_digits"`

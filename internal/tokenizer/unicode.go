@@ -96,16 +96,21 @@ func isMark9(r rune) bool {
 
 // Regular expressions use Unicode 16. Newer characters belong to no category.
 
-var assigned16 = rangetable.Assigned("16.0.0")
+var (
+	assigned16 = rangetable.Assigned("16.0.0")
+	assigned   = rangetable.Assigned(unicode.Version)
+)
 
 // firstNewer16 is the lowest character that Unicode 16 lacks and Go's tables have.
 const firstNewer16 = 0x88F
 
-func isNewer16(r rune) bool { return r >= firstNewer16 && !unicode.Is(assigned16, r) }
+func isNewer16(r rune) bool {
+	return r >= firstNewer16 && !unicode.Is(assigned16, r) && unicode.Is(assigned, r)
+}
 
-// as16 replaces a character whose category has changed since Unicode 16 with one that has the old category, and the same
-// length in UTF-8.
-func as16(r rune) rune {
+// asUnicode16 replaces a character whose category has changed since Unicode 16 with one that has the old category, and the same
+// length in UTF-8. A literal or a range in the same expression therefore does not match such a character.
+func asUnicode16(r rune) rune {
 	switch {
 	case r == 'ʕ': // It was a lowercase letter, and now has no case.
 		return 'ʖ'
@@ -117,11 +122,11 @@ func as16(r rune) rune {
 	return 0x1FFFF
 }
 
-// textAs16 applies as16 to a text. All offsets remain valid, because invalid UTF-8 is copied unchanged.
-func textAs16(text string) string {
+// textAsUnicode16 applies asUnicode16 to a text. All offsets remain valid, because invalid UTF-8 is copied unchanged.
+func textAsUnicode16(text string) string {
 	var changed []byte
 	for at, r := range text {
-		if old := as16(r); old != r {
+		if old := asUnicode16(r); old != r {
 			if changed == nil {
 				changed = []byte(text)
 			}

@@ -98,3 +98,27 @@ func TestExpressionsUseUnicode16(t *testing.T) {
 		}
 	}
 }
+
+func TestARangeBesideACategoryMatchesUnassignedCharacters(t *testing.T) {
+	var c component
+	const options = `{"type": "Split", "pattern": {"Regex": "[\u3040-\u309f]+|\\p{L}+"}, "behavior": "Isolated"}`
+	if err := json.Unmarshal([]byte(options), &c); err != nil {
+		t.Fatal(err)
+	}
+	steps, _, err := newPreTokenizers(c.withRole("pre_tokenizer"), "BPE")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	const text = "\u3040\u3041"
+	if got := wordsOf(steps, text); !slices.Equal(got, []string{text}) {
+		t.Errorf("got %+q, want one word", got)
+	}
+}
+
+// Digits, Lowercase and asUnicode16 rely on Go's tables, so newer ones would change token ids.
+func TestGoHasUnicode17(t *testing.T) {
+	if unicode.Version != "17.0.0" {
+		t.Errorf("Go has Unicode %s: adapt unicode.go until TestEveryCharacterMatchesTheLibraryInPython passes", unicode.Version)
+	}
+}
