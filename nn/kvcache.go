@@ -1,9 +1,6 @@
 package nn
 
 import (
-	"github.com/gomlx/compute"
-	"github.com/gomlx/compute/dtypes"
-	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 )
 
@@ -65,12 +62,6 @@ func (c *KVCache) update(k, v *Node) (keys, values *Node) {
 func (c *KVCache) write(cached, x *Node) *Node {
 	g := cached.Graph()
 	dims := cached.Shape().Dimensions
-
-	// The Go backend lacks DynamicUpdateSlice, so select the slots with a mask instead.
-	if !g.Backend().Capabilities().Operations[compute.OpTypeDynamicUpdateSlice] {
-		at := BroadcastToDims(Reshape(c.Slot, dims[0], 1, 1, 1), dims...)
-		return Where(Equal(Iota(g, shapes.Make(dtypes.Int32, dims...), 2), at), BroadcastToDims(x, dims...), cached)
-	}
 
 	zero := Const(g, int32(0))
 	for row := range dims[0] {
