@@ -29,6 +29,8 @@ const (
 	stepLossTolerance = 1e-5 // relative to the loss
 	normTolerance     = 2e-5 // relative to the norm
 	finalTolerance    = 4e-4 // absolute
+
+	maxToleranceScale = 3 // tensorTolerance grows up to this factor in a case where PyTorch's error is larger
 )
 
 // allOnXLA names an environment variable. If it is set, every case also runs on XLA, which takes a few seconds
@@ -219,14 +221,14 @@ func checkGradient(t *testing.T, s *Session, in shard.Batch, want fixture) {
 		top = max(top, largest(want.floats("grad/"+p.Name)))
 	}
 
-	// In an ill-conditioned case, PyTorch's own error exceeds a tenth of the tolerance.
-	conditioning := max(1, 10*want.facts.Float32.Grad.MaxRel/gradientTolerance)
+	// In a few cases, PyTorch's own error exceeds a tenth of the tolerance.
+	toleranceScale := min(max(1, 10*want.facts.Float32.Grad.MaxRel/gradientTolerance), maxToleranceScale)
 
 	for i, p := range s.Params() {
 		ref := want.floats("grad/" + p.Name)
 		got := want.withoutNoise(p.Name, sampled(grad[p.Offset:][:s.trainables.decls[i].Size()], ref), ref)
 		d := furthest(got, ref)
-		offForTensor := d > conditioning*tensorTolerance*largest(ref) && !want.isZero(p.Name)
+		offForTensor := d > toleranceScale*tensorTolerance*largest(ref) && !want.isZero(p.Name)
 		if d > gradientTolerance*top || offForTensor {
 			t.Errorf("gradient of %s is off by %.2g: %.2g of the case's largest, %.2g of its own", p.Name, d, d/top, d/largest(ref))
 		}
