@@ -9,7 +9,9 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/gomlx/gomlx/core/autodiff"
@@ -172,34 +174,26 @@ func osThreads(t *testing.T) int {
 	return len(tasks)
 }
 
-// GoMLX's own default, a limited pool, hangs here at the first call.
-func TestTheGoBackendDoesNotDeadlock_Race(t *testing.T) {
+// By default, the Go backend has two kernels for a matmul of this size, and chooses by the number of idle cores.
+func TestTheGoBackendsBitsDoNotDependOnItsLoad_Race(t *testing.T) {
 	be := backendtest.Go(t)
-	e, err := NewExec(be.Compute(), func(x *Node) *Node {
-		sum := Erf(x)
-		for i := range 16 {
-			sum = Add(sum, Erf(AddScalar(x, float64(i))))
-		}
-		return ReduceAllSum(sum)
-	})
+	want, err := gradientHash(be)
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	done := make(chan error, 1)
-	go func() {
-		for range 2 {
-			if _, err := e.Call(numbers(512, 512, 1)); err != nil {
-				done <- err
-				return
+	var callers sync.WaitGroup
+	for range 2 * runtime.GOMAXPROCS(0) {
+		callers.Go(func() {
+			for range 20 {
+				if got, err := gradientHash(be); err != nil || got != want {
+					t.Errorf("beside other programs: %v, hash %s, want %s", err, got, want)
+					return
+				}
 			}
-		}
-		done <- nil
-	}()
-
-	if err := testtool.Receive(t, done); err != nil {
-		t.Error(err)
+		})
 	}
+	callers.Wait()
 }
 
 func TestNamesThatCannotBeOpenedAreRefused(t *testing.T) {

@@ -48,15 +48,15 @@ func openGo(o Options, why string) (*Backend, error) {
 	return &Backend{compute: be, choice: Choice{Kind: Go, Name: Go, Why: why}}, nil
 }
 
-// checkGoEnvironment rejects the variables that choose the Go backend's kernels and block sizes. GoMLX reads them when the
-// program starts, so it is too late to override them.
+// checkGoEnvironment rejects the Go backend's variables, because some choose its kernels and block sizes. GoMLX reads those
+// when the program starts, so it is too late to override them.
 func checkGoEnvironment(environ []string) error {
 	for _, entry := range environ {
 		name, value, _ := strings.Cut(entry, "=")
 		isOverridden := strings.TrimSuffix(name, appliedSuffix) == noPinning.name
 
 		if strings.HasPrefix(name, "GOMLX_GO_") && value != "" && !isOverridden {
-			return fmt.Errorf("the environment has %s, which can change the results of the go backend; unset %s", entry, name)
+			return fmt.Errorf("the environment has %s, and such variables can change the go backend's results; unset %s", entry, name)
 		}
 	}
 	return nil

@@ -129,7 +129,7 @@ const deviceOptions = ",tf32=false,shared_buffers=false"
 func treatAsCUDA(be *xla.Backend) {
 	p := *field[*pjrt.Plugin](be, "plugin")
 	*field[string](p, "name") = CUDA
-	*field[compute.Capabilities](be, "capabilities") = flash.AddTo(be.Capabilities())
+	*field[compute.Capabilities](be, "capabilities") = flash.WithCapability(be.Capabilities())
 }
 
 // Absent returns a go-xla backend for a device that the machine does not have, and loads no plugin. The backend builds

@@ -30,7 +30,7 @@ type Memory struct {
 	Tied        int64          // gradients of tied parameters, which a lane keeps from one bucket to another
 	Quantizes   bool           // whether the device quantizes the gradients, instead of the host
 	Least       int64          // the minimum if all else is offloaded: the largest program with its inputs and weights
-	Unfused     int64          // what Activations would be on the Go backend, which fuses no operations
+	Unfused     int64          // what Activations would be on the Go backend, which fuses few operations
 	Operations  int            // the number of operations in the largest graph of a unit
 }
 

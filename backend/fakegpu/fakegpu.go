@@ -74,7 +74,9 @@ func (d *device) allocate(bytes int64) error {
 
 func (d *device) HasSharedBuffers() bool { return false }
 
-func (d *device) Capabilities() compute.Capabilities { return flash.AddTo(d.Backend.Capabilities()) }
+func (d *device) Capabilities() compute.Capabilities {
+	return flash.WithCapability(d.Backend.Capabilities())
+}
 
 func (d *device) BufferFromFlatData(number compute.DeviceNum, flat any, shape shapes.Shape) (compute.Buffer, error) {
 	b, err := d.newBuffer(number, flat, shape)

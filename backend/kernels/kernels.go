@@ -2,7 +2,7 @@
 
 package kernels
 
-// The kernels are C23. Its older name, 2x, also works in the cross compilers of Linux distributions.
+// The kernels are compiled as C23, which older cross compilers know only as gnu2x.
 
 // #cgo CFLAGS: -std=gnu2x -O3 -fno-fast-math
 // #include "kernels.h"

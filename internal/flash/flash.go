@@ -9,8 +9,8 @@ import (
 	"github.com/gomlx/gomlx/support/exceptions"
 )
 
-// AddTo returns a copy of a backend's capabilities that includes flash attention and its gradient.
-func AddTo(c compute.Capabilities) compute.Capabilities {
+// WithCapability returns a copy of a backend's capabilities that includes flash attention and its gradient.
+func WithCapability(c compute.Capabilities) compute.Capabilities {
 	c = c.Clone()
 	c.Operations[compute.OpTypeFusedScaledDotProductAttention] = true
 	c.Operations[compute.OpTypeFusedScaledDotProductAttentionVJP] = true

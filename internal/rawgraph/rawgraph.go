@@ -25,5 +25,9 @@ type Graph interface {
 // Of returns the implementation of g.
 func Of(g *graph.Graph) Graph {
 	impl := reflect.ValueOf(g).Elem().FieldByName("impl")
+	if impl.Kind() != reflect.Pointer {
+		panic("GoMLX's graph.Graph has no pointer named impl; see backend/UPGRADING.md")
+	}
+
 	return reflect.NewAt(impl.Type().Elem(), impl.UnsafePointer()).Interface().(Graph)
 }
