@@ -137,6 +137,7 @@ func (s *rowSet) summarize(ctx context.Context, t *exampleTokenizer) (rowSummary
 	c := newRowCounter(s, t)
 	unknown := t.newUnknownTokens()
 	layouts := t.newLostLayouts()
+	dropped := droppedBytes{tok: t.tok}
 	var calls toolCalls
 
 	b := newRowBuilder(s.packing, c.addRow)
@@ -152,6 +153,7 @@ func (s *rowSet) summarize(ctx context.Context, t *exampleTokenizer) (rowSummary
 		c.addExample(x, tokenized)
 		unknown.add(x, tokenized)
 		layouts.add(x)
+		dropped.add(allText(x), e.from)
 		calls.add(x)
 
 		b.add(i, e, tokenized)
@@ -163,7 +165,8 @@ func (s *rowSet) summarize(ctx context.Context, t *exampleTokenizer) (rowSummary
 
 	b.finish()
 	c.Counts.setLengths(c.lengths)
-	c.Counts.ModelWarnings = slices.Concat(unknown.warnings(), layouts.warnings(), templateWarnings(c.Counts), calls.warnings(t.chat))
+	c.Counts.ModelWarnings = slices.Concat(
+		unknown.warnings(), dropped.warnings(), layouts.warnings(), templateWarnings(c.Counts), calls.warnings(t.chat))
 	return c.rowSummary, c.err
 }
 

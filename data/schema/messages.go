@@ -58,7 +58,7 @@ func (p *rowParser) finishConversation(x *Example) {
 
 	isTrained := func(m chat.Message) bool { return m.HasLoss() && !m.IsEmpty() }
 	if p.err == nil && !slices.ContainsFunc(x.Messages, isTrained) && !x.IsUnanswerable() {
-		p.fail("field %q: no assistant message to train on: add the answer that the model should learn",
+		p.fail("field %q: no assistant message with text to train on: add the answer that the model should learn",
 			cmp.Or(p.fields[keyMessages], p.fields[keyCompletion], p.fields[keyOutput]))
 	}
 }
@@ -136,7 +136,7 @@ func (p *rowParser) message(turn any) (chat.Message, error) {
 	if job.IsCallRole(name) && len(m.Calls()) == 0 {
 		m, err = p.withCallsOfContent(m, fields)
 	} else {
-		m.Content, err = p.content(fields, len(m.Calls()) > 0)
+		m.Content, err = p.content(fields, role, len(m.Calls()) > 0)
 	}
 	if err != nil {
 		return m, err
@@ -179,8 +179,9 @@ func isEmpty(value any) bool {
 	return false
 }
 
-// content returns a message's text: a string, null, or a list of text parts. A tool call may have no text.
-func (p *rowParser) content(fields map[string]any, isCall bool) (string, error) {
+// content returns a message's text: a string, null, or a list of text parts. A tool call may have no text, and a user's
+// message must have one.
+func (p *rowParser) content(fields map[string]any, role string, isCall bool) (string, error) {
 	name := p.messageField(keyContent)
 	value, ok := records.LookUp(fields, name)
 
@@ -190,6 +191,9 @@ func (p *rowParser) content(fields map[string]any, isCall bool) (string, error) 
 	case nil:
 		if !ok && !isCall {
 			return "", fmt.Errorf("no field %q; the fields are %s", name, listFields(fields, name))
+		}
+		if role == "user" {
+			return "", fmt.Errorf("field %q is null, expected the user's text", name)
 		}
 		return "", nil
 	case []any:

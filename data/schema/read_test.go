@@ -270,6 +270,7 @@ func TestBadRows(t *testing.T) {
 			`message 1: field "role" is "critic", expected one of assistant,`,
 		},
 		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user"}`), `message 1: no field "content"; the fields are "role"`},
+		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user","content":null}`), `"content" is null, expected the user's text`},
 		{
 			"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user","content":{}}`),
 			`field "content" is an object, expected a string, null or a list of parts`,
@@ -281,7 +282,7 @@ func TestBadRows(t *testing.T) {
 		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user","content":[{"type":"text"}]}`), `part 1 has no text`},
 		{
 			"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"assistant","content":"x","weight":0}`),
-			"no assistant message to train on",
+			"no assistant message with text to train on",
 		},
 		{
 			"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"assistant","content":"x","weight":0.5}`),

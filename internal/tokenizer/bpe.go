@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode/utf8"
 	"sync"
 )
 
@@ -61,6 +62,25 @@ func newByteBPE(f *fileModel) (*byteBPE, error) {
 	var err error
 	m.merges, err = f.mergeTable()
 	return m, err
+}
+
+// IndexDropped returns the position of the first character of a text that loses a byte in Encode, or -1. That happens only
+// with a byte-level vocabulary that lacks both the byte and an unknown token. Normalizers are ignored.
+func (t *Tokenizer) IndexDropped(text string) int {
+	m, isByteLevel := t.model.(*byteBPE)
+	if !isByteLevel || m.unknown != none {
+		return -1
+	}
+
+	for at := range len(text) {
+		if m.bytes[text[at]] == none {
+			for at > 0 && !utf8.RuneStart(text[at]) {
+				at--
+			}
+			return at
+		}
+	}
+	return -1
 }
 
 // mergeTable builds the table of the model's merges. The second token of a pair loses its
