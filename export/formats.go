@@ -167,7 +167,7 @@ func openAs(dir string, config []byte) (AdapterInfo, []safetensors.Tensor, error
 		PEFTType string          `json:"peft_type"`
 		Config   json.RawMessage `json:"config"`
 	}
-	if err := json.Unmarshal(config, &keys); err != nil {
+	if err := bounded.Unmarshal(config, &keys); err != nil {
 		return AdapterInfo{}, nil, fmt.Errorf("%s: %w", adapterConfigFile, err)
 	}
 

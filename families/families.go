@@ -6,7 +6,6 @@ package families
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"carillon/families/gpt2"
 	"carillon/families/modernbert"
 	"carillon/families/t5"
+	"carillon/internal/bounded"
 	"carillon/nn"
 )
 
@@ -188,7 +188,7 @@ func Parse(config []byte) (modelType string, arch Architecture, err error) {
 		ModelType     string   `json:"model_type"`
 		Architectures []string `json:"architectures"`
 	}
-	if err := json.Unmarshal(config, &head); err != nil {
+	if err := bounded.Unmarshal(config, &head); err != nil {
 		return "", nil, err
 	}
 
