@@ -168,7 +168,8 @@ func (t *training) readSource(ctx context.Context) error {
 		return err
 	}
 	if now.hash != t.data.hash {
-		return fmt.Errorf("the data has changed since the job began (hash %.12s, was %.12s)", now.hash, t.data.hash)
+		return fmt.Errorf("the data has changed since the job began (hash %.12s, was %.12s); "+
+			"the job has trained on the old data, so restore those files first", now.hash, t.data.hash)
 	}
 
 	return t.describeData(ctx)

@@ -61,7 +61,10 @@ func (h Headline) String() string {
 	}
 
 	m := Named(h.Metric)
-	facts := []string{h.sample()}
+	var facts []string
+	if h.Examples > 0 { // The number is unknown if only the nodes have read the validation set.
+		facts = append(facts, h.sample())
+	}
 	if h.Trained > 0 {
 		facts = append(facts, fmt.Sprintf("optimistic, because the model was trained on %d of them", h.Trained))
 	}
@@ -72,7 +75,10 @@ func (h Headline) String() string {
 		facts = append(facts, fmt.Sprintf("95 %% interval %s to %s", m.Format(h.Low), m.Format(h.High)))
 	}
 
-	line := fmt.Sprintf("%s %s (%s)", m.Name, m.Format(h.Value), strings.Join(facts, "; "))
+	line := m.Name + " " + m.Format(h.Value)
+	if facts != nil {
+		line += " (" + strings.Join(facts, "; ") + ")"
+	}
 	if h.Baseline != "" {
 		line += fmt.Sprintf("; %s gives %s", h.Baseline, m.Format(h.BaselineValue))
 	}
