@@ -162,9 +162,9 @@ func DeviceNames() string {
 // ParseLink reads the speed of a network, such as "25Gbit", and returns bits per second.
 func ParseLink(text string) (float64, error) {
 	rate, unit, err := humanize.ParseSI(text)
-	valid := err == nil && rate >= 1e6 && slices.Contains([]string{"bit", "bit/s", "bps"}, unit)
+	valid := err == nil && rate >= 1e6 && slices.Contains([]string{"bit", "bit/s", "b/s", "bps"}, unit)
 	if !valid {
-		return 0, fmt.Errorf("expected a speed of at least 1Mbit, such as 25Gbit")
+		return 0, fmt.Errorf("expected a speed of at least 1Mbit, in bits per second, such as 25Gbit")
 	}
 	return rate, nil
 }

@@ -267,8 +267,12 @@ func (j setup) fewerDevices() string {
 	if ratio > 2*worthAdvising {
 		return ""
 	}
-	return fmt.Sprintf("use fewer devices: with %d in a machine, a step would take about %.1f times as long",
-		half.Devices, ratio)
+
+	duration := fmt.Sprintf("about %.1f times as long", ratio)
+	if ratio < 1.05 {
+		duration = "about as long"
+	}
+	return fmt.Sprintf("use fewer devices: with %d in a machine, a step would take %s", half.Devices, duration)
 }
 
 // busyLanes returns a larger number of lanes that keeps the devices busy enough and fits into memory, and the host

@@ -117,6 +117,14 @@ func TestASlowLinkLimitsAStep(t *testing.T) {
 	}
 }
 
+func TestMachinesWithoutALaneAreNamed(t *testing.T) {
+	testtool.Long(t)
+	e := estimate(t, llama1B(t, "method=lora", "lanes=2"), steptime.Machines{Count: 3, Devices: 1, Device: steptime.H100, Link: 25e9})
+	if !strings.Contains(e.String(), "lanes for only 2 of these machines") {
+		t.Error(e)
+	}
+}
+
 func TestTheAdvisedLanesKeepTheDevicesBusy(t *testing.T) {
 	testtool.Long(t)
 	p := llama1B(t, "gradient_checkpointing=true", "micro_batch_size=8")

@@ -15,7 +15,12 @@ import (
 // String formats the estimate, without its warnings.
 func (e Estimate) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s; computed, not measured\n\n%s\n\n", e.Machines, e.Memory.Table())
+	fmt.Fprintf(&b, "%s; computed, not measured\n", e.Machines)
+	if working := e.Traffic.Nodes; working > 0 && working < e.Machines.Count {
+		fmt.Fprintf(&b, "the job has lanes for only %d of these machines, and the others would wait\n", working)
+	}
+	fmt.Fprintf(&b, "\n%s\n\n", e.Memory.Table())
+
 	step := fmt.Sprintf("%s for %s tokens, limited by %s", seconds(e.Step.Seconds()), humanize.Comma(int64(e.Tokens)), e.Step.Limit())
 
 	lines := []struct{ label, text string }{
