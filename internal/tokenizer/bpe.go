@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"unicode/utf8"
 	"sync"
+	"unicode/utf8"
 )
 
 // byteBPE is byte-level BPE. It starts with one token for each byte of a word, and repeatedly merges the adjacent
