@@ -131,5 +131,6 @@ func inWord(r rune) bool {
 	if r < utf8.RuneSelf {
 		return r == '_' || ascii[r] == letter || ascii[r] == number
 	}
-	return unicode.In(asUnicode16(r), unicode.L, unicode.M, unicode.Nd, unicode.Nl, unicode.Pc, unicode.Join_Control, unicode.Other_Alphabetic)
+	r = asUnicode16(r)
+	return unicode.In(r, unicode.L, unicode.M, unicode.Nd, unicode.Nl, unicode.Pc, unicode.Join_Control, unicode.Other_Alphabetic)
 }
