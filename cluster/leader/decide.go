@@ -28,6 +28,7 @@ type view struct {
 	nodes       []*nodeState // the job's nodes, sorted by id
 	machines    machineTable
 	strikes     map[string][]ledger.Strike    // keyed by the machine's name
+	struck      []job.NodeID                  // see ledger.State.Struck
 	clock       time.Time                     // the ledger's own time, which stands still while there is no leader
 	permanent   bool                          // whether machines are added and repaired over time, so that jobs wait for them
 	maxWait     time.Duration                 // see Config.MaxWait
@@ -61,10 +62,6 @@ type leaderMemory struct {
 	crashing  lasting      // how long the job has had crashBudget repeated crashes
 	waits     waits
 	machines  machineHistory
-
-	// struck holds the IDs of recently recorded strikes. If a user clears a strike from the ledger while the failed
-	// node is still known, this list keeps the leader from recording the strike again.
-	struck []job.NodeID
 
 	// hasLostHead is true if the job's HEAD belongs to a different run. The job then fails without a rollback.
 	hasLostHead bool

@@ -151,7 +151,7 @@ func faulty(code errcode.Code) func(*wire.NodeHeartbeat) {
 	return func(hb *wire.NodeHeartbeat) { hb.ErrorCode, hb.Error, hb.Untested = code, string(code), 5 }
 }
 
-func struck(v *view) { v.memory.struck = []job.NodeID{"n2"} }
+func struck(v *view) { v.struck = []job.NodeID{"n2"} }
 
 func rollbackIsLate(v *view) { v.memory.rollback.since = start.Add(-time.Hour) }
 

@@ -355,6 +355,7 @@ func (l *Leader) view(now time.Time, s *jobState, j *ledger.Job) *view {
 		nodes:       l.nodes.forJob(j),
 		machines:    l.machines,
 		strikes:     l.cfg.Ledger.State().Strikes,
+		struck:      l.cfg.Ledger.State().Struck,
 		permanent:   l.cfg.Permanent,
 		maxWait:     l.cfg.MaxWait,
 		canGetNodes: l.canGetNodes(),
@@ -422,10 +423,6 @@ func (l *Leader) followUp(s *jobState, e *ledger.Entry) {
 	case e.Eval != nil:
 		wake(s.storeCh) // The step's checkpoint may have been waiting for its evaluation to be recorded.
 	case e.Strike != nil:
-		l.locked(func() {
-			kept := s.memory.struck[max(0, len(s.memory.struck)+1-maxStruck):]
-			s.memory.struck = append(slices.Clip(kept), e.Strike.ID)
-		})
 		l.wakeFor(s)
 	case e.Drill != nil:
 		l.cfg.Kill()

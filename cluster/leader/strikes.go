@@ -20,16 +20,12 @@ const (
 	// maxFailures is the threshold of two rules. After this many strikes, jobs prefer other machines. And after a
 	// device has hung this many times in one job, that job stops using it.
 	maxFailures = 2
-	// maxStruck is how many IDs of recorded strikes the leader remembers. Strikes are derived from the last heartbeats
-	// of failed nodes, which are kept for a while. Without the IDs, a strike that an administrator has cleared would be
-	// recorded again from the same heartbeat. So the limit must exceed the number of such heartbeats.
-	maxStruck = 4096
 )
 
 // recordStrike records that a node's devices have failed, or that a machine cannot run a node.
 func recordStrike(v *view) decision {
 	for _, s := range v.reportedStrikes() {
-		if ledger.HasStrike(v.strikes[s.Machine], s.ID) || slices.Contains(v.memory.struck, s.ID) {
+		if ledger.HasStrike(v.strikes[s.Machine], s.ID) || slices.Contains(v.struck, s.ID) {
 			continue
 		}
 

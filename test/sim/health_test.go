@@ -59,6 +59,28 @@ func TestClearedMachineContinuesItsJob(t *testing.T) {
 	})
 }
 
+// A coordinator that leads again may still have that heartbeat.
+func TestClearedMachineStaysClearedInALaterTerm(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		m := w.train(plain, 1, "save_steps: 5\n", 3)[0]
+		m.node().fault.Store(failsItsTest)
+		w.statusSays("is quarantined", time.Minute)
+		w.clear(m.name)
+
+		for range 4 {
+			resume := w.cluster.leading().Pause()
+			sleep(w.ctx, 5*time.Second)
+			resume()
+			sleep(w.ctx, time.Second)
+		}
+
+		if w.isQuarantined(m.name) {
+			w.errorf("%s is quarantined again", m.name)
+		}
+		w.awaitEnd("a", 2*time.Minute)
+	})
+}
+
 func TestBadJobQuarantinesNoMachine(t *testing.T) {
 	scenario(t, usual, func(w *world) {
 		w.addMachines(5)
