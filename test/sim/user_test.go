@@ -199,6 +199,9 @@ func (w *world) trainLocally(name job.ID, r *toyJob, otherKeys string, changes .
 	// The job is first submitted without its data. The request fails only if the simulation has ended.
 	info := r.submission(name, otherKeys)
 	w.inherit(info, r)
+	if r.parent != nil && w.bucket.latest(name).Identity == "" {
+		w.judge.excuse(name, forkHasNoStart) // A running job has this name, so the fork got no checkpoint.
+	}
 	info.Model = ""
 	_ = g.submit(wire.JobInfo{ID: name, Spec: info.Spec})
 
