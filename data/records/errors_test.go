@@ -140,7 +140,7 @@ func TestFileErrors(t *testing.T) {
 		{"x.parquet", "PAR1" + strings.Repeat("\xff", 60) + "\x3c\x00\x00\x00PAR1", false, `x.parquet: broken Parquet: `},
 		{"x.csv", parquet, false, `x.csv:1: a Parquet file: expected a name that ends in .parquet, or ds_type: parquet`},
 
-		{"x.jsonl", "version https://git-lfs.github.com/spec/v1\n", false, `x.jsonl: a Git LFS pointer, not the data: run git lfs pull`},
+		{"x.jsonl", "version https://git-lfs.github.com/spec/v1\n", false, `x.jsonl: the file is a Git LFS pointer: run git lfs pull`},
 		{"x.jsonl.gz", fine, false, `x.jsonl.gz: not compressed with gzip, as its extension says: it starts with 7b 22 61 22`},
 		{
 			"x.jsonl.zst", string(compress(t, "x.gz", []byte(fine))), false,

@@ -21,6 +21,7 @@ import (
 	"maps"
 	"slices"
 
+	"carillon/internal/filesystem"
 	"carillon/internal/hub"
 	"carillon/job"
 )
@@ -224,21 +225,12 @@ func newRowReader(f *File, in *io.SectionReader, d job.Dataset) (rowReader, io.C
 		return nil, nil, err
 	}
 
-	if isLFSPointer(in) {
-		return nil, nil, fmt.Errorf("%s: a Git LFS pointer, not the data: run git lfs pull", f.Name)
+	if filesystem.IsLFSPointer(in) {
+		return nil, nil, fmt.Errorf("%s: %w", f.Name, filesystem.ErrLFSPointer)
 	}
 
 	reader, closer, err := format.open(f, in, d)
 	return &unnester{rowReader: fileReader{rowReader: reader, file: f}}, closer, cmp.Or(f.readErr, err)
-}
-
-// isLFSPointer reports whether a file is what a clone without Git LFS has in place of a large one.
-func isLFSPointer(in io.ReaderAt) bool {
-	const prefix = "version https://git-lfs"
-
-	start := make([]byte, len(prefix))
-	n, _ := in.ReadAt(start, 0) // The format's reader reports an error.
-	return string(start[:n]) == prefix
 }
 
 // fileReader gives each record its File.

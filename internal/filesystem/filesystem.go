@@ -1,5 +1,5 @@
-// Package filesystem hashes files, and recognizes the errors of a file system that lacks a feature. Lustre may be mounted
-// without file locks, and SMB shares and mounted buckets often have no links.
+// Package filesystem hashes files, and recognizes Git LFS pointers and the errors of a file system that lacks a feature.
+// Lustre may be mounted without file locks, and SMB shares and mounted buckets often have no links.
 package filesystem
 
 import (

@@ -10,6 +10,8 @@ import (
 	"io"
 	"math"
 	"slices"
+
+	"carillon/internal/filesystem"
 )
 
 // DType is how the elements of a tensor are stored.
@@ -90,8 +92,8 @@ func parse(b []byte) ([]Info, error) {
 		return nil, fmt.Errorf("%d bytes are too few for a safetensors file", len(b))
 	}
 
-	if bytes.HasPrefix(b, []byte("version https://git-lfs")) {
-		return nil, errors.New("the file is a Git LFS pointer, not a safetensors file: run git lfs pull in its directory")
+	if filesystem.IsLFSPointer(bytes.NewReader(b)) {
+		return nil, filesystem.ErrLFSPointer
 	}
 
 	headerSize := binary.LittleEndian.Uint64(b)

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"carillon/internal/filesystem"
 )
 
 // stateDict has the tensors of a file by their names.
@@ -23,8 +25,8 @@ func parse(file []byte) (stateDict, error) {
 	switch {
 	case bytes.HasPrefix(file, []byte("PK")):
 		return parseZip(file)
-	case bytes.HasPrefix(file, []byte("version https://git-lfs")):
-		return nil, errors.New("the file is a Git LFS pointer: run git lfs pull in its directory")
+	case filesystem.IsLFSPointer(bytes.NewReader(file)):
+		return nil, filesystem.ErrLFSPointer
 	}
 	return parseLegacy(file)
 }
