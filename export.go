@@ -292,6 +292,9 @@ func (x exporter) mergeAdapter(ctx context.Context, adapter string) (export.Scal
 	if err != nil {
 		return export.Scaled{}, job.BadInput(err)
 	}
+	if warning := info.UnknownKeysWarning(); warning != "" {
+		x.warn("%s", warning)
+	}
 	if note := job.BaseNote(info.BaseBits, x.Unquantized); note != "" {
 		x.env.Note(note)
 	}

@@ -69,30 +69,17 @@ func parseHub(data []byte) (c hubConfig, info AdapterInfo, err error) {
 
 // checkBottleneckKeys rejects unknown options in AdapterHub's adapter_config.json. It ignores empty ones, such as null.
 func checkBottleneckKeys(data []byte) error {
-	// Get the names of the known options by encoding an empty configuration. That omits "architecture", which is
-	// therefore allowed separately below.
-	encoded, err := json.Marshal(bottleneckConfig{})
-	if err != nil {
-		return err
-	}
-	var known map[string]any
-	if err := json.Unmarshal(encoded, &known); err != nil {
-		return err
-	}
-
-	var c struct{ Config map[string]json.RawMessage }
+	var c struct{ Config json.RawMessage }
 	if err := bounded.Unmarshal(data, &c); err != nil {
 		return err
 	}
 
-	for key, value := range c.Config {
-		_, isKnown := known[key]
-		isAllowed := isKnown || key == "architecture"
-		if !isAllowed && !emptyValues[string(value)] {
-			return fmt.Errorf("config: %s is %s; the key is unknown", key, value)
-		}
+	// The JSON of an empty configuration omits "architecture".
+	unknown, err := unknownKeys(c.Config, bottleneckConfig{}, map[string]any{"architecture": nil})
+	if len(unknown) > 0 {
+		return fmt.Errorf("config: the key %s is unknown", unknown[0])
 	}
-	return nil
+	return err
 }
 
 // taskFromClass returns the task of a class in transformers. It returns "" for a ...ForSequenceClassification class,

@@ -35,6 +35,9 @@ type AdapterInfo struct {
 
 	// copies are the frozen base weights that PEFT saved with the adapter, under their names in the base model.
 	copies []safetensors.Tensor
+
+	// unknownKeys are the options in the adapter's configuration that Open has ignored.
+	unknownKeys []string
 }
 
 type (
@@ -45,6 +48,8 @@ type (
 	reader struct {
 		parse func(config []byte) (AdapterInfo, error)
 		check func(a AdapterInfo, tensors []safetensors.Tensor) error // checks the tensors against the configuration
+
+		known []any // structs or maps whose JSON has the keys of the format
 	}
 )
 
@@ -186,6 +191,12 @@ func openAs(dir string, config []byte) (AdapterInfo, []safetensors.Tensor, error
 // open reads a PEFT directory.
 func (r reader) open(dir string, config []byte) (AdapterInfo, []safetensors.Tensor, error) {
 	info, err := r.parse(config)
+	if err != nil {
+		return AdapterInfo{}, nil, fmt.Errorf("%s: %w", adapterConfigFile, err)
+	}
+
+	versionKey := map[string]any{"peft_version": nil}
+	info.unknownKeys, err = unknownKeys(config, append([]any{versionKey}, r.known...)...)
 	if err != nil {
 		return AdapterInfo{}, nil, fmt.Errorf("%s: %w", adapterConfigFile, err)
 	}

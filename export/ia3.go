@@ -28,7 +28,7 @@ type ia3Config struct {
 }
 
 func init() {
-	addFormat("ia3", "IA3", writeIA3, reader{parse: parseIA3, check: checkIA3})
+	addFormat("ia3", "IA3", writeIA3, reader{parse: parseIA3, check: checkIA3, known: []any{ia3Config{}}})
 }
 
 // checkIA3 returns an error if the tensors do not form an IA3 adapter.

@@ -17,8 +17,8 @@ import (
 const promptKey = "prompt_embeddings"
 
 func init() {
-	addFormat("prefix", "PREFIX_TUNING", writeSoftPrompt, reader{parse: parseSoftPrompt, check: checkSoftPrompt})
-	addFormat("prompt", "PROMPT_TUNING", writeSoftPrompt, reader{parse: parseSoftPrompt, check: checkSoftPrompt})
+	addFormat("prefix", "PREFIX_TUNING", writeSoftPrompt, reader{parse: parseSoftPrompt, check: checkSoftPrompt, known: []any{prefixConfig{}}})
+	addFormat("prompt", "PROMPT_TUNING", writeSoftPrompt, reader{parse: parseSoftPrompt, check: checkSoftPrompt, known: []any{promptConfig{}}})
 }
 
 // softConfig is the part of adapter_config.json that prompts and prefixes share.

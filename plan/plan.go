@@ -289,6 +289,9 @@ func (p *Plan) readAdapter(ctx context.Context, env run.Env) error {
 	if warning := info.OtherBaseWarning(p.Spec.BaseModel); warning != "" && err == nil {
 		env.Emit(run.Warning{Text: "init_from: " + warning})
 	}
+	if warning := info.UnknownKeysWarning(); warning != "" {
+		env.Emit(run.Warning{Text: "init_from: " + warning})
+	}
 
 	if err == nil && info.BaseSHA256 != "" {
 		err = p.checkTokensOfAdapter(ctx, info.AddedTokens)

@@ -365,6 +365,9 @@ func (l *loader) openAdapter(ctx context.Context, m *Model, baseOverride string)
 	if err != nil {
 		return job.BadInput(fmt.Errorf("adapter %s: %w", m.Name, err))
 	}
+	if warning := info.UnknownKeysWarning(); warning != "" {
+		l.note(m, warning)
+	}
 
 	b, err := l.attachBase(ctx, m, baseOverride, info.Base, info.BaseBits)
 	if err != nil {
