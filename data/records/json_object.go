@@ -3,6 +3,8 @@ package records
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,7 +14,7 @@ import (
 )
 
 // ParseObject parses one JSON object. Numbers stay json.Number. Objects inside it become
-// an ordered.Object, because a chat template writes them in the order of their keys.
+// an ordered.Object, because a chat template writes them in the order of their keys. A duplicate key is an error.
 func ParseObject(data []byte) (map[string]any, error) {
 	v, plain, err := parseAllowingNaN(data)
 	if err != nil {
@@ -21,6 +23,9 @@ func ParseObject(data []byte) (map[string]any, error) {
 
 	if at := indexLoneSurrogate(plain); at >= 0 {
 		return nil, fmt.Errorf("a lone surrogate, %s, at byte %d", plain[at:at+escapeLen], at+1)
+	}
+	if err := checkDuplicateKeys(plain); err != nil {
+		return nil, err
 	}
 	fields, ok := v.(map[string]any)
 	if !ok {
@@ -54,6 +59,21 @@ func parseAllowingNaN(data []byte) (v any, plain []byte, err error) {
 	return v, plain, nil
 }
 
+// checkDuplicateKeys returns an error if an object in valid JSON has a key twice, because only one value would be read.
+func checkDuplicateKeys(data []byte) error {
+	anyBytes := jsontext.AllowInvalidUTF8(true)
+	if jsontext.Value(data).IsValid(anyBytes) {
+		return nil
+	}
+
+	// IsValid is faster, but only a decoder says what is wrong.
+	_, err := jsontext.NewDecoder(bytes.NewReader(data), anyBytes).ReadValue()
+	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok && errors.Is(err, jsontext.ErrDuplicateName) {
+		return fmt.Errorf("the key %q appears twice", strings.TrimPrefix(string(syntax.JSONPointer), "/"))
+	}
+	return nil
+}
+
 func hasNestedObject(fields map[string]any) bool {
 	for _, value := range fields {
 		if hasObject(value) {
@@ -78,13 +98,9 @@ func (o *keyOrder) keys(fields map[string]any, data []byte) []string {
 	}
 
 	plain, _ := withoutNaN(data)
-	seen := map[string]bool{}
 	*o = nil
 	for _, pair := range ordered.Parse(plain).(ordered.Object) {
-		if !seen[pair.Key] {
-			seen[pair.Key] = true
-			*o = append(*o, pair.Key)
-		}
+		*o = append(*o, pair.Key)
 	}
 	return *o
 }

@@ -134,7 +134,7 @@ func TestTablesAsPeopleHaveThem(t *testing.T) {
 		{"said.txt", five("a\tb\n"), job.Dataset{DsType: "text"}, "text / " + five("a\tb\n"), nil},
 		{"typed.txt", five("a\tb\n"), job.Dataset{Type: "completion"}, "text / " + five("a\tb\n"), nil},
 
-		{"order.jsonl", `{"z":1,"a":NaN,"z":2}` + "\n" + `{"m":3,"z":4}`, job.Dataset{}, "z|a|m / 2| / 3|4", nil},
+		{"order.jsonl", `{"z":2,"a":NaN}` + "\n" + `{"m":3,"z":4}`, job.Dataset{}, "z|a|m / 2| / 3|4", nil},
 		{"key.json", "{\n\"v\": 1,\n\"rows\": [{\"z\":1,\"a\":2}]\n}", job.Dataset{}, "z|a / 1|2", []string{`under the key "rows"`}},
 		{"deep.json", `{"result":{"items":[{"a":1}]}}`, job.Dataset{}, "a / 1", []string{`under the key "result.items"`}},
 		{"splits.json", `{"train":[{"a":1}],"test":[{"a":2}]}`, job.Dataset{Field: "test"}, "a / 2", nil},
