@@ -28,7 +28,7 @@ type view struct {
 	nodes       []*nodeState // the job's nodes, sorted by id
 	machines    machineTable
 	strikes     map[string][]ledger.Strike    // keyed by the machine's name
-	struck      []job.NodeID                  // see ledger.State.Struck
+	recorded    []job.NodeID                  // see ledger.State.RecordedStrikes
 	clock       time.Time                     // the ledger's own time, which stands still while there is no leader
 	permanent   bool                          // whether machines are added and repaired over time, so that jobs wait for them
 	maxWait     time.Duration                 // see Config.MaxWait

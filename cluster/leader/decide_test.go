@@ -151,7 +151,7 @@ func faulty(code errcode.Code) func(*wire.NodeHeartbeat) {
 	return func(hb *wire.NodeHeartbeat) { hb.ErrorCode, hb.Error, hb.Untested = code, string(code), 5 }
 }
 
-func struck(v *view) { v.struck = []job.NodeID{"n2"} }
+func hasStrike(v *view) { v.recorded = []job.NodeID{"n2"} }
 
 func rollbackIsLate(v *view) { v.memory.rollback.since = start.Add(-time.Hour) }
 
@@ -314,14 +314,14 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 		{"the error of a node outside the roster does not", []change{node("n3", failed)}, "", ""},
 		{"nor does that of a joiner before the switch", []change{n2Joins, node("n2", failed)}, "roster n1", "n2 cannot join any more"},
 		{"a hang is recorded", []change{node("n2", faulty(errcode.DeviceHung))}, "strike n2", "n2: device_hung"},
-		{"and does not end the job", []change{struck, node("n2", faulty(errcode.DeviceHung))}, "roster n1", "n2 is lost"},
+		{"and does not end the job", []change{hasStrike, node("n2", faulty(errcode.DeviceHung))}, "roster n1", "n2 is lost"},
 		{
 			"nothing is decided until the job has gone back from wrong results",
-			[]change{struck, saved(20), node("n2", faulty(errcode.WrongResults))}, "", "going back before step 5",
+			[]change{hasStrike, saved(20), node("n2", faulty(errcode.WrongResults))}, "", "going back before step 5",
 		},
 		{
 			"unless that takes too long",
-			[]change{struck, rollbackIsLate, node("n2", faulty(errcode.WrongResults))}, "fail", "restore a checkpoint before step 5",
+			[]change{hasStrike, rollbackIsLate, node("n2", faulty(errcode.WrongResults))}, "fail", "restore a checkpoint before step 5",
 		},
 		{"a member's error comes before the end", []change{saved(20), node("n2", failed)}, "fail", "n2: no driver"},
 

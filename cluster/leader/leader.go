@@ -355,7 +355,7 @@ func (l *Leader) view(now time.Time, s *jobState, j *ledger.Job) *view {
 		nodes:       l.nodes.forJob(j),
 		machines:    l.machines,
 		strikes:     l.cfg.Ledger.State().Strikes,
-		struck:      l.cfg.Ledger.State().Struck,
+		recorded:    l.cfg.Ledger.State().RecordedStrikes,
 		permanent:   l.cfg.Permanent,
 		maxWait:     l.cfg.MaxWait,
 		canGetNodes: l.canGetNodes(),

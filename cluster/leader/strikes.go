@@ -25,7 +25,7 @@ const (
 // recordStrike records that a node's devices have failed, or that a machine cannot run a node.
 func recordStrike(v *view) decision {
 	for _, s := range v.reportedStrikes() {
-		if ledger.HasStrike(v.strikes[s.Machine], s.ID) || slices.Contains(v.struck, s.ID) {
+		if ledger.HasStrike(v.strikes[s.Machine], s.ID) || slices.Contains(v.recorded, s.ID) {
 			continue
 		}
 

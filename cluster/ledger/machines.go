@@ -55,8 +55,9 @@ const (
 	strikeLifetime = 24 * time.Hour
 	// maxStrikes is how many strikes of one machine are kept.
 	maxStrikes = 32
-	// maxStruck is the length of State.Struck. It must exceed the number of failed nodes whose heartbeats a leader keeps.
-	maxStruck = 4096
+	// maxRecordedStrikes is the maximum length of State.RecordedStrikes. It must exceed the number of failed nodes whose
+	// heartbeats a leader keeps.
+	maxRecordedStrikes = 4096
 )
 
 // HasStrike reports whether strikes contains a strike with the given id.
@@ -91,8 +92,8 @@ func (s *State) addStrike(e Entry) {
 	s.Strikes = copyOf(s.Strikes)
 	s.Strikes[strike.Machine] = strikes
 
-	kept := s.Struck[max(0, len(s.Struck)+1-maxStruck):]
-	s.Struck = append(slices.Clip(kept), strike.ID)
+	kept := s.RecordedStrikes[max(0, len(s.RecordedStrikes)+1-maxRecordedStrikes):]
+	s.RecordedStrikes = append(slices.Clip(kept), strike.ID)
 }
 
 func (s *State) expireStrikes() {

@@ -34,3 +34,15 @@ func TestOnlyAnAdministratorEndsAQuarantine(t *testing.T) {
 		}
 	}
 }
+
+func TestTheLatestStrikesStayRecordedAfterAClear(t *testing.T) {
+	s := State{Clock: noon}
+	for i := range maxRecordedStrikes + 1 {
+		mustApply(t, &s, "", Entry{Strike: &Strike{ID: job.NodeID(fmt.Sprint(i)), Machine: "m", Code: errcode.DeviceHung}})
+	}
+	mustApply(t, &s, "", Entry{Clear: &Clear{Machine: "m"}})
+
+	if ids := s.RecordedStrikes; len(ids) != maxRecordedStrikes || ids[0] != "1" {
+		t.Errorf("%d strikes are recorded, want the latest %d", len(ids), maxRecordedStrikes)
+	}
+}

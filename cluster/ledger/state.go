@@ -40,9 +40,9 @@ type State struct {
 	Machines map[job.NodeID]schedule.Offer `json:"machines,omitempty"` // what each machine offers; a lost one stays for some minutes
 	Strikes  map[string][]Strike           `json:"strikes,omitempty"`  // by the machine's name, oldest first
 
-	// Struck holds the IDs of the latest strikes, also of those that were removed. Leaders derive strikes from the last
-	// heartbeats of failed nodes, and would otherwise record again what an administrator has cleared.
-	Struck []job.NodeID `json:"struck,omitempty"`
+	// RecordedStrikes holds the IDs of the latest strikes, also of those that were removed. Leaders derive strikes from the
+	// last heartbeats of failed nodes, and would otherwise record again what an administrator has cleared.
+	RecordedStrikes []job.NodeID `json:"recorded_strikes,omitempty"`
 
 	// Clock is the ledger's own time, at its last entry. Each leader continues it with its monotonic clock, so durations do not
 	// depend on the coordinators' wall clocks. It stands still while there is no leader.

@@ -144,6 +144,17 @@ func (g *coordinators) elect() {
 	g.replicate(running)
 }
 
+// transferLeadership starts a new term, in which c is the leader.
+func (g *coordinators) transferLeadership(c *coordinator) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	g.heard = time.Now()
+	g.term++
+	g.elected = c
+	g.replicate(g.running())
+}
+
 // isMajority reports whether the running coordinators are more than half of all. g.mu is held.
 func (g *coordinators) isMajority(running []*coordinator) bool {
 	return 2*len(running) > len(g.all)

@@ -59,7 +59,7 @@ func TestClearedMachineContinuesItsJob(t *testing.T) {
 	})
 }
 
-// A coordinator that leads again may still have that heartbeat.
+// A coordinator that leads again may still have the failed node's last heartbeat.
 func TestClearedMachineStaysClearedInALaterTerm(t *testing.T) {
 	scenario(t, usual, func(w *world) {
 		m := w.train(plain, 1, "save_steps: 5\n", 3)[0]
@@ -67,12 +67,15 @@ func TestClearedMachineStaysClearedInALaterTerm(t *testing.T) {
 		w.statusSays("is quarantined", time.Minute)
 		w.clear(m.name)
 
-		for range 4 {
-			resume := w.cluster.leading().Pause()
-			sleep(w.ctx, 5*time.Second)
-			resume()
-			sleep(w.ctx, time.Second)
+		first := w.cluster.leading()
+		for _, c := range w.cluster.list() {
+			if c != first {
+				w.cluster.transferLeadership(c)
+				sleep(w.ctx, time.Second)
+			}
 		}
+		w.cluster.transferLeadership(first)
+		sleep(w.ctx, 10*time.Second)
 
 		if w.isQuarantined(m.name) {
 			w.errorf("%s is quarantined again", m.name)

@@ -46,7 +46,7 @@ func (w *world) submit(name job.ID, r *toyJob, otherKeys string) error {
 	return w.cluster.submit(info)
 }
 
-// forkHasNoStart is the error of a fork whose checkpoints were all destroyed.
+// forkHasNoStart is the error of a fork that has no checkpoint, because all were destroyed or it got none.
 const forkHasNoStart = "no intact checkpoint of this fork"
 
 // inherit gives a fork that has no checkpoint that of its parent, as package launch does.
@@ -200,7 +200,8 @@ func (w *world) trainLocally(name job.ID, r *toyJob, otherKeys string, changes .
 	info := r.submission(name, otherKeys)
 	w.inherit(info, r)
 	if r.parent != nil && w.bucket.latest(name).Identity == "" {
-		w.judge.excuse(name, forkHasNoStart) // A running job has this name, so the fork got no checkpoint.
+		// The fork got no checkpoint, because a job in the cluster or on another laptop uses its name.
+		w.judge.excuse(name, forkHasNoStart)
 	}
 	info.Model = ""
 	_ = g.submit(wire.JobInfo{ID: name, Spec: info.Spec})
