@@ -7,15 +7,15 @@ import (
 	"carillon/internal/tokenizer"
 )
 
-// droppedBytes counts the examples that lose bytes in the tokenizer, without an unknown token in their place.
-type droppedBytes struct {
+// droppedCharacters counts the examples that lose characters in the tokenizer, without an unknown token in their place.
+type droppedCharacters struct {
 	tok      *tokenizer.Tokenizer
 	affected int
-	first    string // the first character that loses a byte, and its file and line
+	first    string // the first such character, and its file and line
 }
 
 // add checks the text of an example. from returns the example's file and line.
-func (d *droppedBytes) add(text string, from func() string) {
+func (d *droppedCharacters) add(text string, from func() string) {
 	at := d.tok.IndexDropped(text)
 	if at < 0 {
 		return
@@ -28,7 +28,7 @@ func (d *droppedBytes) add(text string, from func() string) {
 	}
 }
 
-func (d *droppedBytes) warnings() []string {
+func (d *droppedCharacters) warnings() []string {
 	if d.affected == 0 {
 		return nil
 	}

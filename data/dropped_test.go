@@ -7,12 +7,14 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/data/chat"
+	"carillon/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/job/tasks"
 )
 
-func TestDroppedBytesGetAWarning(t *testing.T) {
+func TestDroppedCharactersGetAWarning(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS("../internal/tokenizer/testdata/small-gpt2")); err != nil {
 		t.Fatal(err)
@@ -38,5 +40,18 @@ func TestDroppedBytesGetAWarning(t *testing.T) {
 	const want = "drops characters from 2 examples, such as U+0004 in "
 	if err != nil || len(r.ModelWarnings) != 1 || !strings.Contains(r.ModelWarnings[0], want) {
 		t.Errorf("%q, %v; want %q", r.ModelWarnings, err, want)
+	}
+}
+
+func TestAllTextsOfAnExampleAreChecked(t *testing.T) {
+	x := schema.Example{
+		Text:      "q",
+		Positives: []string{"p"},
+		Negatives: []string{"n"},
+		Messages:  []chat.Message{{Content: "m"}},
+		Rejected:  &chat.Message{Content: "r"},
+	}
+	if got := allText(x); got != "qpnmr" {
+		t.Errorf("%q, want the query, both documents, the message and the rejected answer", got)
 	}
 }

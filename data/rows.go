@@ -137,7 +137,7 @@ func (s *rowSet) summarize(ctx context.Context, t *exampleTokenizer) (rowSummary
 	c := newRowCounter(s, t)
 	unknown := t.newUnknownTokens()
 	layouts := t.newLostLayouts()
-	dropped := droppedBytes{tok: t.tok}
+	dropped := droppedCharacters{tok: t.tok}
 	var calls toolCalls
 
 	b := newRowBuilder(s.packing, c.addRow)

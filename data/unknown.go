@@ -106,13 +106,17 @@ func (u *unknownTokens) count(ids []int32) (tokens, unknown int) {
 	return tokens + unknown, unknown
 }
 
-// allText concatenates the texts and messages of an example.
+// allText concatenates the texts, documents and messages of an example.
 func allText(x schema.Example) string {
-	text := x.Completion + x.Prompt + x.Text + x.Text2
+	texts := slices.Concat([]string{x.Completion, x.Prompt, x.Text, x.Text2}, x.Positives, x.Negatives)
 	for _, m := range x.Messages {
-		text += m.Content
+		texts = append(texts, m.Content)
 	}
-	return text
+	if x.Rejected != nil {
+		texts = append(texts, x.Rejected.Content)
+	}
+
+	return strings.Join(texts, "")
 }
 
 // collectCharacters records the first few characters that the tokenizer cannot encode, as examples for the warning.

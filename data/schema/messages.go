@@ -179,8 +179,8 @@ func isEmpty(value any) bool {
 	return false
 }
 
-// content returns a message's text: a string, null, or a list of text parts. A tool call may have no text, and a user's
-// message must have one.
+// content returns a message's text: a string, null, or a list of text parts. A tool call may have no text, but a user's
+// content must not be null.
 func (p *rowParser) content(fields map[string]any, role string, isCall bool) (string, error) {
 	name := p.messageField(keyContent)
 	value, ok := records.LookUp(fields, name)
@@ -200,7 +200,7 @@ func (p *rowParser) content(fields map[string]any, role string, isCall bool) (st
 		return joinParts(name, v)
 	}
 
-	return "", fmt.Errorf("field %q is %s, expected a string, null or a list of parts", name, records.Describe(value))
+	return "", fmt.Errorf("field %q is %s, expected a string or a list of parts", name, records.Describe(value))
 }
 
 // joinParts joins the parts of a message's content, which must all be text.

@@ -273,7 +273,7 @@ func TestBadRows(t *testing.T) {
 		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user","content":null}`), `"content" is null, expected the user's text`},
 		{
 			"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user","content":{}}`),
-			`field "content" is an object, expected a string, null or a list of parts`,
+			`field "content" is an object, expected a string or a list of parts`,
 		},
 		{
 			"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user","content":[{"type":"image_url"}]}`),
