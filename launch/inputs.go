@@ -169,7 +169,7 @@ func (t *training) readSource(ctx context.Context) error {
 	}
 	if now.hash != t.data.hash {
 		return fmt.Errorf("the data has changed since the job began (hash %.12s, was %.12s); "+
-			"the job has trained on the old data, so restore those files first", now.hash, t.data.hash)
+			"the job has trained on the old data, so restore those files and run the command again", now.hash, t.data.hash)
 	}
 
 	return t.describeData(ctx)

@@ -18,8 +18,10 @@ func TestHeadline(t *testing.T) {
 	collapsed.Estimate = Estimate{0.25, 0.05, 0.65}
 	collapsed.Standing = NoBetter
 	unjudged := Scores{Task: "future", Examples: 3, Values: Values{Loss: 1}}.Main()
+	uncounted := Headline{Metric: Loss, Estimate: Estimate{Value: 2}}
 
 	for _, tt := range [][2]string{
+		{uncounted.String(), "validation loss 2.0000"},
 		{
 			h.String(),
 			`accuracy 0.5000 (80 of 160 examples right, in 4 groups; 95 % interval 0.1500 to 0.8500); always answering "no" gives 0.2500`,

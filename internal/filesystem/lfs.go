@@ -5,7 +5,7 @@ import (
 	"io"
 )
 
-// ErrLFSPointer is the error for a file of which IsLFSPointer is true.
+// ErrLFSPointer means that a file is a Git LFS pointer.
 var ErrLFSPointer = errors.New("the file is a Git LFS pointer: run git lfs pull in its directory")
 
 // IsLFSPointer reports whether a file is the pointer that a clone without Git LFS has in place of a large file (Git LFS

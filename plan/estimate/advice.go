@@ -3,6 +3,7 @@ package estimate
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"runtime"
 	"slices"
 	"strings"
@@ -269,7 +270,7 @@ func (j setup) fewerDevices() string {
 	}
 
 	duration := fmt.Sprintf("about %.1f times as long", ratio)
-	if ratio < 1.05 {
+	if math.Abs(ratio-1) < 0.05 {
 		duration = "about as long"
 	}
 	return fmt.Sprintf("use fewer devices: with %d in a machine, a step would take %s", half.Devices, duration)

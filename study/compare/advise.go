@@ -50,7 +50,7 @@ func (t Table) advise() Advice {
 
 	note := ""
 	if len(unbeaten) > 0 {
-		note = fmt.Sprintf(" But it is not clearly better than %s (%.4f), which needs no fine-tuning.",
+		note = fmt.Sprintf(" But no trained method is significantly better than %s (%.4f), which needs no fine-tuning.",
 			unbeaten[0].Method, unbeaten[0].Quality)
 	}
 

@@ -45,7 +45,7 @@ func TestAdvise(t *testing.T) {
 		{
 			"a baseline that is saved nowhere is no advice", []Row{{Method: "bag of words", Baseline: true, Quality: 0.9}, full}, false,
 			"full", "its accuracy is 0.8630. It took 240 s, and its result has 90 MB. " +
-				"But it is not clearly better than bag of words (0.9000), which needs no fine-tuning.",
+				"But no trained method is significantly better than bag of words (0.9000), which needs no fine-tuning.",
 		},
 		{
 			"a saved baseline behind one that is not",
