@@ -57,7 +57,7 @@ var foreignKeys = []foreignKey{
 		"the key bf16 sets the precision of training; write save_dtype for the weights that method full exports",
 	},
 	{switchedOn, "pure_bf16 bfloat16 mixed_precision", "write bf16: true; the trained parameters stay in float32"},
-	{different, "disable_gradient_checkpointing", "write gradient_checkpointing: true or false"},
+	{different, "activation_checkpointing disable_gradient_checkpointing", "write gradient_checkpointing: true or false"},
 	{unsupported, "fp16 float16 fp8 fp8_*", "training uses bf16 where the device supports it, and otherwise float32"},
 	{
 		unsupported,

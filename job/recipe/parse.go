@@ -192,6 +192,8 @@ func (p *parser) readKey(name string, n *yaml.Node) {
 		p.fail(n.Line, name, defaultValueError(name, n.Value))
 	case foreignValues[name][n.Value] != "":
 		p.fail(n.Line, name, fmt.Errorf("%s: %s; %s", name, n.Value, foreignValues[name][n.Value]))
+	case name == "warmup_steps" && strings.HasPrefix(n.Value, "0."): // transformers 5 reads a fraction as a ratio.
+		p.fail(n.Line, name, fmt.Errorf("warmup_steps: %s is not a number of steps: write warmup_ratio: %[1]s", n.Value))
 	default:
 		value := reflect.New(k.typ()).Elem()
 		p.readValue(value, name, n)

@@ -37,14 +37,14 @@ type written struct {
 	source Source
 }
 
-// Load reads a recipe from a YAML or JSON file. The error is a *job.InputError.
-func Load(path string) (Recipe, error) {
+// Load reads a recipe from a YAML or JSON file, as Parse does. The error is a *job.InputError.
+func Load(path string, pending ...string) (Recipe, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return Recipe{}, job.BadInput(fmt.Errorf("recipe: %w", err))
 	}
 
-	r, err := Parse(path, text)
+	r, err := Parse(path, text, pending...)
 
 	// Trust only YAML files. A user may pass a downloaded .json file in the belief that it is a dataset, and must
 	// not thereby run its grader programs.
@@ -54,7 +54,10 @@ func Load(path string) (Recipe, error) {
 
 // Parse reads and checks a recipe in YAML or JSON. file is the recipe's name, for errors and for the defaults of Name and
 // output_dir. The error is a *job.InputError with a line for each mistake.
-func Parse(file string, text []byte) (Recipe, error) {
+//
+// pending are changes that the caller will apply with [Recipe.With], such as method=lora. Parse does not apply them, but accepts
+// a recipe that is valid only with them.
+func Parse(file string, text []byte, pending ...string) (Recipe, error) {
 	root, err := parseYAML(text)
 	if err != nil {
 		return Recipe{}, job.BadInput(fmt.Errorf("%s: %w", file, err))
@@ -78,7 +81,7 @@ func Parse(file string, text []byte) (Recipe, error) {
 		r.store(k, value, FromFile)
 	}
 
-	for _, problem := range resolve(r, Facts{}).problems() {
+	for _, problem := range r.problemsDespite(pending) {
 		line := r.lineOf(problem.key)
 
 		// Skip errors that only follow from a parse error. For example, do not report that base_model is missing after
@@ -90,6 +93,24 @@ func Parse(file string, text []byte) (Recipe, error) {
 		}
 	}
 	return r, r.join(p.errs)
+}
+
+// problemsDespite returns the recipe's mistakes, without those that the changes correct. With reports an invalid change later.
+func (r Recipe) problemsDespite(changes []string) []*keyError {
+	problems := resolve(r, Facts{}).problems()
+	if problems == nil || changes == nil {
+		return problems
+	}
+
+	changed, err := r.With(changes...)
+	if err != nil {
+		return problems
+	}
+
+	remaining := resolve(changed, Facts{}).problems()
+	return slices.DeleteFunc(problems, func(problem *keyError) bool {
+		return !slices.ContainsFunc(remaining, func(other *keyError) bool { return *other == *problem })
+	})
 }
 
 // New returns a recipe that trains a base model on one dataset, with LoRA. It is named after the data.

@@ -187,3 +187,22 @@ func TestNullRemovesAKeyOrASection(t *testing.T) {
 		t.Error(jsonOf(t, got))
 	}
 }
+
+func TestPendingChangesMayCompleteARecipe(t *testing.T) {
+	const incomplete = "datasets: [{path: d.jsonl}]\nlora: {r: 4}\n"
+
+	if _, err := Parse("r.yaml", []byte(incomplete), "base_model=b", "method=lora"); err != nil {
+		t.Error(err)
+	}
+
+	_, err := Parse("r.yaml", []byte(incomplete), "method=lora")
+	if err == nil || !strings.Contains(err.Error(), "base_model: missing") || strings.Contains(err.Error(), "method") {
+		t.Errorf("%v; want only that base_model is missing", err)
+	}
+}
+
+func TestNumbersMayHaveUnderscores(t *testing.T) {
+	if steps := recipeOf(t, small+"max_steps: 500_000\n").Spec().MaxSteps; steps != 500_000 {
+		t.Errorf("%d steps, want 500000", steps)
+	}
+}

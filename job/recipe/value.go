@@ -30,6 +30,12 @@ func setScalar(v reflect.Value, n *yaml.Node) error {
 	isText := n.ShortTag() == "!!str"
 	isQuotedText := isText && n.Style&quotedStyles != 0
 
+	// YAML 1.1 allows underscores in numbers, as in 500_000, and so does PyYAML.
+	digits := n.Value
+	if !isText {
+		digits = strings.ReplaceAll(digits, "_", "")
+	}
+
 	isValid := false
 	switch v.Kind() {
 	case reflect.String:
@@ -40,15 +46,15 @@ func setScalar(v reflect.Value, n *yaml.Node) error {
 		v.SetBool(word == "true")
 		isValid = !isQuotedText && (word == "true" || word == "false")
 	case reflect.Int:
-		x, err := strconv.ParseInt(n.Value, 10, 32)
+		x, err := strconv.ParseInt(digits, 10, 32)
 		v.SetInt(x)
 		isValid = !isQuotedText && err == nil
 	case reflect.Uint64:
-		x, err := strconv.ParseUint(n.Value, 10, 64)
+		x, err := strconv.ParseUint(digits, 10, 64)
 		v.SetUint(x)
 		isValid = !isQuotedText && err == nil
 	case reflect.Float64:
-		x, err := strconv.ParseFloat(n.Value, 64)
+		x, err := strconv.ParseFloat(digits, 64)
 		v.SetFloat(x)
 		isValid = !isQuotedText && err == nil && !math.IsNaN(x) && !math.IsInf(x, 0)
 	}

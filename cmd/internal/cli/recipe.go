@@ -50,7 +50,7 @@ func (f recipeFlags) recipe(cmd *cobra.Command, arg string) (carillon.Recipe, er
 		return carillon.Recipe{}, err
 	}
 
-	recipe, err := f.load(arg)
+	recipe, err := f.load(arg, changes)
 	if err != nil {
 		return recipe, err
 	}
@@ -63,27 +63,28 @@ func (f recipeFlags) recipe(cmd *cobra.Command, arg string) (carillon.Recipe, er
 	return recipe, nil
 }
 
-// load reads the recipe of a run or a recipe file, or creates a recipe for a data file.
-func (f recipeFlags) load(arg string) (recipe carillon.Recipe, err error) {
+// load reads the recipe of a run or a recipe file, or creates a recipe for a data file. The caller applies the changes.
+func (f recipeFlags) load(arg string, changes []string) (recipe carillon.Recipe, err error) {
 	isRun := run.Is(arg)
 	isData := !isRun && !isYAML(arg) && f.base != ""
 	if isData {
 		return carillon.NewRecipe(f.base, carillon.Dataset{Path: arg}), nil
 	}
 
+	var baseChange []string
+	if f.base != "" {
+		baseChange = []string{"base_model=" + f.base}
+	}
+
 	if isRun {
 		recipe, err = recipeOfRun(arg)
 	} else {
-		recipe, err = loadRecipe(arg)
+		recipe, err = loadRecipe(arg, slices.Concat(baseChange, changes))
 	}
 	if err != nil {
 		return recipe, err
 	}
-
-	if f.base == "" {
-		return recipe, nil
-	}
-	return recipe.With("base_model=" + f.base)
+	return recipe.With(baseChange...)
 }
 
 func isYAML(path string) bool { return slices.Contains([]string{".yaml", ".yml"}, filepath.Ext(path)) }
@@ -139,7 +140,7 @@ func planUntilInterrupted(cmd *cobra.Command, makePlan func() (*carillon.Plan, e
 	return nil, cmd.Context().Err()
 }
 
-func loadRecipe(path string) (carillon.Recipe, error) {
+func loadRecipe(path string, pending []string) (carillon.Recipe, error) {
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		return carillon.Recipe{}, fmt.Errorf("%s is not the directory of a run: it has no %s; for a directory of data, add --base MODEL",
 			path, run.RecordFile)
@@ -149,7 +150,7 @@ func loadRecipe(path string) (carillon.Recipe, error) {
 		return carillon.Recipe{}, err
 	}
 
-	recipe, err := carillon.LoadRecipe(path)
+	recipe, err := carillon.LoadRecipe(path, pending...)
 	if err != nil && records.IsFileName(path) {
 		err = fmt.Errorf("%s is data, not a recipe: carillon train %[1]s --base MODEL trains on it, "+
 			"and carillon init %[1]s --base MODEL writes a recipe; docs/guides/base-models.md helps you to choose a model", path)
