@@ -1,7 +1,9 @@
 package data
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"iter"
 	"slices"
 	"strings"
@@ -20,6 +22,7 @@ func countAnswer(r *Report, x schema.Example, tokenized tokenizedExample) {
 
 	if !x.Validation && hasEmptyAnswer(x) && !x.IsUnanswerable() {
 		r.EmptyCompletions++
+		r.FirstEmpty = cmp.Or(r.FirstEmpty, x.From)
 	}
 }
 
@@ -48,7 +51,11 @@ func emptyAnswerWarnings(r Report) []string {
 	if r.EmptyCompletions == 0 {
 		return nil
 	}
-	return []string{plural(r.EmptyCompletions, "completion") + " without text: the model learns to give empty answers"}
+
+	return []string{
+		fmt.Sprintf("%s without text, such as %s: the model learns to give empty answers",
+			plural(r.EmptyCompletions, "completion"), r.FirstEmpty),
+	}
 }
 
 // InAnswers returns those of some texts that occur in the answer of an example, outside its reasoning.

@@ -50,9 +50,12 @@ type Report struct {
 	BothTruncated  int // examples whose source and target are both truncated
 	LongestLeftOut int // original length in tokens of the longest example that was dropped or truncated
 
+	LongestLeftOutFrom string // file and line of that example
+
 	Unusable         int    // examples without a token to train on, or refused by the chat template
 	FirstUnusable    string // error of the first unusable example
 	EmptyCompletions int    // training examples with an empty completion or answer
+	FirstEmpty       string // file and line of the first of them
 	SplitChats       int    // conversations that became several examples
 	Mismatched       int    // conversations whose prompt is rendered differently in training and at inference
 	FirstMismatch    string // location and difference of the first mismatch
@@ -252,8 +255,8 @@ func (r Report) tooLongLine() string {
 	if r.Dropped+r.Truncated == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s dropped, %d truncated to %s; the longest had %d tokens",
-		plural(r.Dropped, "example"), r.Truncated, r.limits(), r.LongestLeftOut)
+	return fmt.Sprintf("%s dropped, %d truncated to %s; the longest had %d tokens, in %s",
+		plural(r.Dropped, "example"), r.Truncated, r.limits(), r.LongestLeftOut, r.LongestLeftOutFrom)
 }
 
 func (r Report) cutTextsLine() string {

@@ -32,7 +32,7 @@ func TestReport(t *testing.T) {
 	r := Report{
 		ReadReport: read, Task: tasks.SeqCls, Method: "lora", Balance: "none", SequenceLen: 32,
 		Train: 50, Examples: 50, Validation: 10, ValidationExamples: 10, Tokens: 400, ValidationTokens: 90, P50: 7, P95: 20, Longest: 32,
-		Truncated: 12, LongestLeftOut: 44, Padding: shard.Padding{Text: 400, Computed: 1600},
+		Truncated: 12, LongestLeftOut: 44, LongestLeftOutFrom: "train.csv:5", Padding: shard.Padding{Text: 400, Computed: 1600},
 		Labels: []LabelCount{{"bad", 46, 9}, {"good", 4, 1}},
 	}
 
@@ -42,7 +42,7 @@ test.jsonl: 1 example of type prompt_completion, 1 for validation
 training    50 examples, 400 tokens; lengths: median 7, 95 % up to 20, longest 32
 validation  10 examples, 90 tokens
 labels      bad: 46 (92.0 %), good: 4 (8.0 %)
-too long    0 examples dropped, 12 truncated to sequence_len 32; the longest had 44 tokens
+too long    0 examples dropped, 12 truncated to sequence_len 32; the longest had 44 tokens, in train.csv:5
 duplicates  4 examples equal to an earlier one, kept
 overlap     1 training example also in the validation set, kept
 batches     75.0 % of the tokens are padding
@@ -85,7 +85,8 @@ func TestFewDroppedExamplesAreEnoughForAWarning(t *testing.T) {
 func TestReportOfTexts(t *testing.T) {
 	r := Report{
 		Task: tasks.CausalLM, Method: "full", SequenceLen: 8, Train: 2, Examples: 5, Tokens: 15, TrainedTokens: 9, P50: 3, P95: 4,
-		Longest: 4, Padding: shard.Padding{Text: 15, Computed: 16}, EmptyCompletions: 1, Unusable: 2, FirstUnusable: "x:1: why",
+		Longest: 4, Padding: shard.Padding{Text: 15, Computed: 16},
+		EmptyCompletions: 1, FirstEmpty: "x:2", Unusable: 2, FirstUnusable: "x:1: why",
 	}
 
 	want := `training    5 examples, 15 tokens, 60.0 % of them with loss; lengths: median 3, 95 % up to 4, longest 4
@@ -94,7 +95,7 @@ unusable    2 examples dropped; the first: x:1: why
 batches     2 packs of 5 examples; 6.2 % of the tokens are padding
 warning: only 5 examples; method full should have 1000 or more, and ` +
 		`there is no validation set, so you will not notice overfitting: set val_set_size or test_datasets
-warning: 1 completion without text: the model learns to give empty answers
+warning: 1 completion without text, such as x:2: the model learns to give empty answers
 warning: 28.6 % of the records are left out for reasons other than their length: see the data report`
 	if got := withWarnings(r); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
@@ -145,5 +146,16 @@ func TestTheReportSaysThatPlainTextsAreCut(t *testing.T) {
 		if got := strings.Contains(report.Summary(), "became several examples"); got != want {
 			t.Errorf("the report of %q is\n%s", text, report.Summary())
 		}
+	}
+}
+
+func TestUnusedImagesGetAWarning(t *testing.T) {
+	columns := []*guess.Column{{Name: "id", Role: guess.NotUsed}, {Name: "images", Role: guess.NotUsed}}
+	r := Report{Task: tasks.CausalLM, Method: "lora", Examples: 1000, Validation: 10}
+	r.Sources = []Source{{Dataset: job.Dataset{Path: "vqa.json"}, Reading: guess.Reading{Columns: columns}}}
+
+	const want = `vqa.json: the column "images" is not used, because Carillon trains only on text`
+	if got := r.Warnings(); len(got) != 1 || !strings.HasPrefix(got[0], want) {
+		t.Errorf("%q, want %q", got, want)
 	}
 }

@@ -197,8 +197,9 @@ func (c *rowCounter) addExample(x schema.Example, tokenized tokenizedExample) {
 
 	isTooLong := tokenized.outcome == truncated || tokenized.outcome == dropped
 	hasLongRows := tokenized.rowsDropped+tokenized.rowsTruncated > 0
-	if isTooLong || hasLongRows {
-		r.LongestLeftOut = max(r.LongestLeftOut, tokenized.fullLen)
+	if (isTooLong || hasLongRows) && tokenized.fullLen > r.LongestLeftOut {
+		r.LongestLeftOut = tokenized.fullLen
+		r.LongestLeftOutFrom = x.From
 	}
 	if tokenized.onlyTarget {
 		r.LongTargets++

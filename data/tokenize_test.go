@@ -133,18 +133,21 @@ func TestTokenize(t *testing.T) {
 			Report{Train: 1, Examples: 1, Tokens: 3, LongestAnswer: 2, TrainedTokens: 2, Longest: 3, P50: 3, P95: 3}},
 		{"a completion of nothing", []schema.Example{completion("a", "")}, job.Spec{Tokenization: job.Tokenization{SequenceLen: 8}},
 			[]string{"[a]<end>"},
-			Report{Train: 1, Examples: 1, Tokens: 2, TrainedTokens: 1, Longest: 2, P50: 2, P95: 2, LongestAnswer: 1, EmptyCompletions: 1}},
+			Report{
+				Train: 1, Examples: 1, Tokens: 2, TrainedTokens: 1, Longest: 2, P50: 2, P95: 2, LongestAnswer: 1,
+				EmptyCompletions: 1, FirstEmpty: "x.jsonl:7",
+			}},
 		{"drop", long, job.Spec{Tokenization: job.Tokenization{SequenceLen: 6}}, []string{"[a]b<end>"},
 			Report{
 				Train: 1, Examples: 1, Tokens: 3, TrainedTokens: 2, Longest: 3, P50: 3, P95: 3, LongestAnswer: 2, Dropped: 2,
-				LongestLeftOut: 8,
+				LongestLeftOut: 8, LongestLeftOutFrom: "x.jsonl:7",
 			}},
 		{"truncate", long, job.Spec{
 			Tokenization: job.Tokenization{SequenceLen: 6, ExcessLengthStrategy: "truncate"},
 		}, []string{"[a][b][c]def", "[a]b<end>"},
 			Report{
 				Truncates: true, Train: 2, Examples: 2, Tokens: 9, TrainedTokens: 5, Longest: 6, P50: 3, P95: 6, Dropped: 1,
-				LongestAnswer: 3, Truncated: 1, LongestLeftOut: 8,
+				LongestAnswer: 3, Truncated: 1, LongestLeftOut: 8, LongestLeftOutFrom: "x.jsonl:7",
 			}},
 		{"each text has its own rows", []schema.Example{text("abcd"), text("ef"), text("ghijklm")}, job.Spec{
 			Tokenization: job.Tokenization{SequenceLen: 5},

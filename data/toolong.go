@@ -37,8 +37,8 @@ func (r Report) CheckDropped(written recipe.Recipe, maxLen int) error {
 	}
 
 	return fmt.Errorf("%s of the examples (%d of %d) are too long for the default length, and would be dropped; "+
-		"the longest has %d tokens. To keep them, %s; to train without them, set sequence_len: %d",
-		percent(r.Dropped, all), r.Dropped, all, r.LongestLeftOut, toKeep, current)
+		"the longest has %d tokens, in %s. To keep them, %s; to train without them, set sequence_len: %d",
+		percent(r.Dropped, all), r.Dropped, all, r.LongestLeftOut, r.LongestLeftOutFrom, toKeep, current)
 }
 
 // DescribeLength describes the effect of a different sequence_len, such as "sequence_len: 256, which drops 3.0 % of the

@@ -25,14 +25,18 @@ func (r Report) Warnings() []string {
 	}
 	for _, s := range r.Sources {
 		out = append(out, s.Reading.Warnings...)
+
+		media := s.mediaColumn()
+		warn(media != "" && r.Task.Generates(), "%s: the column %q is not used, because Carillon trains only on text: "+
+			"answers about its contents teach the model to make things up", s.Path, media)
 	}
 
 	date := r.dateColumn()
 	warn(r.Split.AtRandom && date != "",
 		"the records have dates, but the validation set is drawn at random; if the model is for later records, set split_by: %s", date)
 
-	warn(r.TrainedValidation > 0, "the training data has %s of the validation set, so the scores will be optimistic: "+
-		"set remove_overlap: true", plural(r.TrainedValidation, "example"))
+	warn(r.TrainedValidation > 0, "the training examples repeat %s, so the scores will be optimistic: "+
+		"set remove_overlap: true", plural(r.TrainedValidation, "validation example"))
 
 	out = append(out, r.Split.warnings()...)
 	out = append(out, r.describeTask().warnings...)
@@ -76,6 +80,19 @@ func (r Report) overfittingWarning() string {
 		return fmt.Sprintf("%s: watch the validation %s", few, r.Task.LossName())
 	case r.Validation == 0:
 		return unnoticed
+	}
+	return ""
+}
+
+// mediaColumns are the columns in which TRL, Axolotl and LLaMA-Factory expect the other inputs of a multimodal model.
+var mediaColumns = []string{"image", "images", "video", "videos", "audio", "audios"}
+
+// mediaColumn returns the name of the first unused column of images, videos or sounds, or "".
+func (s Source) mediaColumn() string {
+	for _, c := range s.Reading.Columns {
+		if c.Role == guess.NotUsed && slices.Contains(mediaColumns, c.Name) {
+			return c.Name
+		}
 	}
 	return ""
 }

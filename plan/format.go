@@ -75,11 +75,12 @@ func (p *Plan) noteSystemMessage(ctx context.Context, start string) error {
 		p.notes = append(p.notes, fmt.Sprintf("the default system message at inference is %.60q, as in %d of the %d records",
 			system, found.Count, found.Prompts))
 	case 0 < found.WithSystem && found.WithSystem < found.Prompts:
-		p.notes = append(p.notes, fmt.Sprintf("inference adds no system message, because %d of the %d records have none; %s",
+		p.notes = append(p.notes, fmt.Sprintf("the model gets no default system message from the data, because %d of the %d "+
+			"records have none; %s",
 			found.Prompts-found.WithSystem, found.Prompts, advice))
 	case found.WithSystem > 0:
-		p.notes = append(p.notes, fmt.Sprintf("inference adds no system message, because the most common one is in only %d of the %d "+
-			"records; %s", found.Count, found.Prompts, advice))
+		p.notes = append(p.notes, fmt.Sprintf("the model gets no default system message from the data, because the most common one is in "+
+			"only %d of the %d records; %s", found.Count, found.Prompts, advice))
 	}
 	return nil
 }

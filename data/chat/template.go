@@ -188,7 +188,7 @@ func (c *Template) checkRendersTools(x, stripped Conversation, names []string) e
 	for _, name := range names {
 		if text == other || !strings.Contains(text, name) {
 			return fmt.Errorf("chat template %s: it does not render tools or tool calls, such as %q; "+
-				"use the template of a model that was trained with tools", c.name, name)
+				"use a base model that was trained with tools, or set chat_template: chatml", c.name, name)
 		}
 	}
 	return nil

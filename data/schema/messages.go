@@ -220,7 +220,8 @@ func joinParts(name string, parts []any) (string, error) {
 
 		text, isString := part["text"].(string)
 		if !isString {
-			return "", fmt.Errorf(`field %q, part %d has no text; expected {"type": "text", "text": "…"}`, name, i+1)
+			return "", fmt.Errorf(`field %q, part %d has no text (its fields are %s); expected {"type": "text", "text": "…"}`,
+				name, i+1, listFields(part, "text"))
 		}
 		b.WriteString(text)
 	}
