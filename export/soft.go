@@ -17,8 +17,9 @@ import (
 const promptKey = "prompt_embeddings"
 
 func init() {
-	addFormat("prefix", "PREFIX_TUNING", writeSoftPrompt, reader{parse: parseSoftPrompt, check: checkSoftPrompt, known: []any{prefixConfig{}}})
-	addFormat("prompt", "PROMPT_TUNING", writeSoftPrompt, reader{parse: parseSoftPrompt, check: checkSoftPrompt, known: []any{promptConfig{}}})
+	read := reader{parse: parseSoftPrompt, check: checkSoftPrompt, known: []any{prefixConfig{}, promptConfig{}}}
+	addFormat("prefix", "PREFIX_TUNING", writeSoftPrompt, read)
+	addFormat("prompt", "PROMPT_TUNING", writeSoftPrompt, read)
 }
 
 // softConfig is the part of adapter_config.json that prompts and prefixes share.

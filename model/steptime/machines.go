@@ -104,7 +104,7 @@ func ParseDevices(text string) (count int, d Device, err error) {
 
 	i := slices.IndexFunc(knownDevices, func(d Device) bool { return strings.EqualFold(d.Name, name) })
 	if i < 0 || count < 1 {
-		return 0, d, fmt.Errorf("expected a count and a device, such as 8xH100; the devices are %s", DeviceNames())
+		return 0, d, fmt.Errorf("expected a count and the full name of a device, such as 8xA100-80GB; the names are %s", DeviceNames())
 	}
 	return count, knownDevices[i], nil
 }

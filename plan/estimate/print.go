@@ -86,7 +86,7 @@ func (e Estimate) noticeText() string {
 func (e Estimate) busyText() string {
 	text := fmt.Sprintf("%.0f %% of a step", 100*e.Step.Busy)
 	if e.BusyLanes > 0 {
-		text += fmt.Sprintf("; %.0f %% with the larger batch of lanes: %d, for which a host needs up to %s",
+		text += fmt.Sprintf("; %.0f %% with a larger batch (lanes: %d), for which a host needs up to %s",
 			100*busyEnough, e.BusyLanes, humanize.Bytes(uint64(e.BusyMemory)))
 	}
 	return text

@@ -42,7 +42,7 @@ func (t Table) advise() Advice {
 	slices.SortStableFunc(unbeaten, t.bestFirst)
 	if i := slices.IndexFunc(unbeaten, func(b Row) bool { return b.Saved != "" }); i >= 0 {
 		b := unbeaten[i]
-		reason := fmt.Sprintf("Take %s: no trained method is significantly better than its %s of %.4f (the best, %s, has %.4f). "+
+		reason := fmt.Sprintf("Take %s: its %s is %.4f, and no trained method is significantly better (the best, %s, has %.4f). "+
 			"More data, more steps or another learning rate may change that.",
 			b.Method, t.Metric, b.Quality, best.Method, best.Quality)
 		return Advice{Method: b.Method, Reason: reason + t.unfinished(), Saved: b.Saved}
