@@ -47,9 +47,8 @@ import (
 // ready to use.
 type Env = run.Env
 
-// LoadRecipe reads a recipe from a YAML or JSON file. docs/reference/recipe.md lists the keys. The file may lack
-// what the pending changes set, such as "method=lora". They are not applied: pass them to Recipe.With.
-func LoadRecipe(path string, pending ...string) (Recipe, error) { return recipe.Load(path, pending...) }
+// LoadRecipe reads a recipe from a YAML or JSON file. docs/reference/recipe.md lists the keys.
+func LoadRecipe(path string) (Recipe, error) { return recipe.Load(path) }
 
 // NewRecipe returns a recipe that fine-tunes a base model on a dataset with LoRA. base is a directory, or a name
 // on the Hugging Face Hub. [NewPlan] chooses the task and all other settings, including the columns to train on if

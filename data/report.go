@@ -234,7 +234,8 @@ func (r Report) whyEmpty() string {
 	if r.OverlapDropped {
 		add(r.Overlap, "removed by remove_overlap, because they are also in the validation set")
 	}
-	add(r.Dropped, "longer than %s (the longest has %d tokens): raise it%s", r.limits(), r.LongestLeftOut, r.whyNotTruncated())
+	add(r.Dropped, "longer than %s (the longest has %d tokens, in %s): raise it%s",
+		r.limits(), r.LongestLeftOut, r.LongestLeftOutFrom, r.whyNotTruncated())
 	add(r.Unusable, "unusable, the first: %s", r.FirstUnusable)
 	return strings.Join(reasons, ", ")
 }

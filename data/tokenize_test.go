@@ -229,7 +229,7 @@ func TestTokenizeRefuses(t *testing.T) {
 		{
 			byteTokenizer(t, end), one, job.Spec{SequenceLen: 4}, 0,
 			"no training example is left: 0 examples in the validation set, " +
-				"1 longer than sequence_len 4 (the longest has 8 tokens): raise it",
+				"1 longer than sequence_len 4 (the longest has 8 tokens, in x.jsonl:7): raise it",
 		},
 		{
 			byteTokenizer(t, end), asValidation(text("abcd")), job.Spec{SequenceLen: 4}, 0,

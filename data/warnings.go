@@ -28,14 +28,14 @@ func (r Report) Warnings() []string {
 
 		media := s.mediaColumn()
 		warn(media != "" && r.Task.Generates(), "%s: the column %q is not used, because Carillon trains only on text: "+
-			"answers about its contents teach the model to make things up", s.Path, media)
+			"answers about its contents teach the model to hallucinate", s.Path, media)
 	}
 
 	date := r.dateColumn()
 	warn(r.Split.AtRandom && date != "",
 		"the records have dates, but the validation set is drawn at random; if the model is for later records, set split_by: %s", date)
 
-	warn(r.TrainedValidation > 0, "the training examples repeat %s, so the scores will be optimistic: "+
+	warn(r.TrainedValidation > 0, "the training set also contains %s, so the scores will be optimistic: "+
 		"set remove_overlap: true", plural(r.TrainedValidation, "validation example"))
 
 	out = append(out, r.Split.warnings()...)

@@ -22,7 +22,7 @@ const (
 const peftPrefix = "base_model.model."
 
 func init() {
-	addFormat("lora", "LORA", writeLoRA, reader{parse: parseLoRA, check: checkLoRA, known: []any{loraConfig{}, peftDefaults}})
+	addFormat("lora", "LORA", writeLoRA, reader{parse: parseLoRA, check: checkLoRA, known: []any{loraConfig{}}})
 }
 
 // checkLoRA returns an error if the tensors do not match the LoRA configuration.

@@ -209,6 +209,7 @@ var badRequests = []struct {
 	{"embeddings", `"input": ""`, 400, "text 1 is empty"},
 	{"embeddings", `"input": "a", "dimensions": 3`, 400, "this model has 16"},
 	{"predict", `"input": ["a", {"text": "b"}]`, 400, "item 2"},
+	{"predict", `"input": [{"text": "a", "text": "b"}]`, 400, "appears twice"},
 	{"predict", `"input": []`, 400, "0 texts"},
 	{"fine_tuning/jobs", `"training_file": "/etc/passwd"`, 400, "training_file: there is no file"},
 	{"assistants", `"a": 1`, 404, "has no POST /v1/assistants"},

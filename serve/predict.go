@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 
@@ -181,6 +182,9 @@ func recordInputs(m *predict.Model, items []json.RawMessage) ([]schema.Input, er
 	rows := make([]records.Record, len(items))
 	for i, item := range items {
 		fields, err := records.ParseObject(item)
+		if errors.Is(err, records.ErrDuplicateKey) {
+			return nil, httperr.Invalid("input", "item %d: %v", i+1, err)
+		}
 		if err != nil {
 			return nil, invalidItem(i, item)
 		}

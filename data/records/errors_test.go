@@ -99,7 +99,7 @@ func TestFileErrors(t *testing.T) {
 		},
 		{"x.json", "[{\"a\":\"\n\xff\"},{\"a\":3}]", true, `x.json, element 1 (line 1): not UTF-8 on line 2: expected UTF-8`},
 		{"x.json", "[{\"a\":1}\n{\"a\":2}]", false, `x.json:2: broken JSON: '{' after element 1: expected a comma or the end of the array`},
-		{"x.json", `[{"a":1},{"a":NaN,"a":2},{"a":3}]`, true, `x.json, element 2 (line 1): the key "a" appears twice`},
+		{"x.json", `[{},{"a":NaN,"a":2},{"a":3}]`, true, `x.json, element 2 (line 1): the key "a" appears twice: expected different keys`},
 		{"x.json", `[{"a":1},{"a":[{"b":1,"b":2}]},{"a":3}]`, true, `x.json, element 2 (line 1): the key "a/0/b" appears twice`},
 		{"x.json", `[{"a":1},]`, false, `x.json:1: broken JSON: ']' after a comma: expected an object`},
 		{"x.json", "[{\"a\":1},\n{\"a\":\"2}]", false, `x.json:2: incomplete: the file ends inside element 2, which starts on line 2`},

@@ -57,7 +57,7 @@ func (j *jsonLinesReader) record() (Record, error) {
 
 		fields, err := ParseObject(line)
 		if err != nil {
-			return Record{}, Errorf(j.from(), "%w: %s%s", err, j.expected, adviceForLine(line))
+			return Record{}, Errorf(j.from(), "%w", withExpectation(err, j.expected+adviceForLine(line)))
 		}
 		return Record{Fields: fields, Columns: j.order.keys(fields, line), From: j.from()}, nil
 	}

@@ -191,7 +191,7 @@ func (a *jsonArrayReader) parse() (Record, error) {
 
 	fields, err := ParseObject(a.text)
 	if err != nil {
-		return Record{}, Errorf(a.from(), "%w: expected an array of objects", err)
+		return Record{}, Errorf(a.from(), "%w", withExpectation(err, "expected an array of objects"))
 	}
 	return Record{Fields: fields, Columns: a.order.keys(fields, a.text), From: a.from()}, nil
 }

@@ -62,7 +62,8 @@ func readDocument(l lineReader) (Record, error) {
 
 	fields, err := ParseObject(text)
 	if err != nil {
-		return Record{}, fmt.Errorf("%s: %w: expected one object, an array of objects, or one object per line", l.from(), err)
+		const expected = "expected one object, an array of objects, or one object per line"
+		return Record{}, fmt.Errorf("%s: %w", l.from(), withExpectation(err, expected))
 	}
 	return Record{Fields: fields, Columns: new(keyOrder).keys(fields, text), From: l.from()}, nil
 }

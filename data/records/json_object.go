@@ -59,6 +59,17 @@ func parseAllowingNaN(data []byte) (v any, plain []byte, err error) {
 	return v, plain, nil
 }
 
+// ErrDuplicateKey is in the chain of ParseObject's error if an object has a key twice.
+var ErrDuplicateKey = errors.New("appears twice: expected different keys")
+
+// withExpectation adds the expected format to an error of ParseObject, unless the format was right.
+func withExpectation(err error, expected string) error {
+	if errors.Is(err, ErrDuplicateKey) {
+		return err
+	}
+	return fmt.Errorf("%w: %s", err, expected)
+}
+
 // checkDuplicateKeys returns an error if an object in valid JSON has a key twice, because only one value would be read.
 func checkDuplicateKeys(data []byte) error {
 	anyBytes := jsontext.AllowInvalidUTF8(true)
@@ -69,7 +80,7 @@ func checkDuplicateKeys(data []byte) error {
 	// IsValid is faster, but only a decoder says what is wrong.
 	_, err := jsontext.NewDecoder(bytes.NewReader(data), anyBytes).ReadValue()
 	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok && errors.Is(err, jsontext.ErrDuplicateName) {
-		return fmt.Errorf("the key %q appears twice", strings.TrimPrefix(string(syntax.JSONPointer), "/"))
+		return fmt.Errorf("the key %q %w", strings.TrimPrefix(string(syntax.JSONPointer), "/"), ErrDuplicateKey)
 	}
 	return nil
 }

@@ -188,7 +188,8 @@ func unknownKeyError(section, name string) error {
 		sections = append(sections, otherSection)
 	}
 	if len(sections) > 0 {
-		return fmt.Errorf("unknown key %q; it belongs under %s, as %s.%s", full, strings.Join(sections, " or "), sections[0], name)
+		return fmt.Errorf("unknown key %q; it belongs under %s, and its full name is %s.%s",
+			full, strings.Join(sections, " or "), sections[0], name)
 	}
 
 	nearest, distance := nearestKey(section, name)

@@ -295,7 +295,7 @@ func TestParseRefuses(t *testing.T) {
 		{small + "target_modules: [c]\n", `r.yaml:4: unknown key "target_modules"; it belongs under ia3 or lora`},
 		{small + "lora:\n  r: 8\n  lanes: 4\n", `r.yaml:6: unknown key "lora.lanes"; it belongs at the top level`},
 		{"datasets:\n  - path: x\n    pth: y\n", `r.yaml:3: unknown key "datasets.pth"; the nearest key is datasets.path`},
-		{small + "field_chosen: a\n", "it belongs under datasets, as datasets.field_chosen"},
+		{small + "field_chosen: a\n", "it belongs under datasets, and its full name is datasets.field_chosen"},
 		{small + "warmup_steps: 0.1\n", "r.yaml:4: warmup_steps: 0.1 is not a number of steps: write warmup_ratio: 0.1"},
 		{small + "activation_checkpointing: {enabled: true}\n", "write gradient_checkpointing: true or false"},
 		{small + "num_train_epochs: 3\n", "r.yaml:4: num_train_epochs is spelled num_epochs here: write num_epochs: 3"},

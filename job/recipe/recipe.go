@@ -81,7 +81,7 @@ func Parse(file string, text []byte, pending ...string) (Recipe, error) {
 		r.store(k, value, FromFile)
 	}
 
-	for _, problem := range r.problemsDespite(pending) {
+	for _, problem := range r.remainingProblems(pending) {
 		line := r.lineOf(problem.key)
 
 		// Skip errors that only follow from a parse error. For example, do not report that base_model is missing after
@@ -95,8 +95,8 @@ func Parse(file string, text []byte, pending ...string) (Recipe, error) {
 	return r, r.join(p.errs)
 }
 
-// problemsDespite returns the recipe's mistakes, without those that the changes correct. With reports an invalid change later.
-func (r Recipe) problemsDespite(changes []string) []*keyError {
+// remainingProblems returns the recipe's mistakes, without those that the changes correct.
+func (r Recipe) remainingProblems(changes []string) []*keyError {
 	problems := resolve(r, Facts{}).problems()
 	if problems == nil || changes == nil {
 		return problems
@@ -104,7 +104,7 @@ func (r Recipe) problemsDespite(changes []string) []*keyError {
 
 	changed, err := r.With(changes...)
 	if err != nil {
-		return problems
+		return nil // The invalid change may be meant to correct them. The caller's Recipe.With reports it.
 	}
 
 	remaining := resolve(changed, Facts{}).problems()

@@ -195,6 +195,10 @@ func TestPendingChangesMayCompleteARecipe(t *testing.T) {
 		t.Error(err)
 	}
 
+	if _, err := Parse("r.yaml", []byte(incomplete), "method=lora", "lora.rr=4"); err != nil {
+		t.Errorf("%v hides the mistake in a change", err)
+	}
+
 	_, err := Parse("r.yaml", []byte(incomplete), "method=lora")
 	if err == nil || !strings.Contains(err.Error(), "base_model: missing") || strings.Contains(err.Error(), "method") {
 		t.Errorf("%v; want only that base_model is missing", err)

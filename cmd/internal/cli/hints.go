@@ -95,7 +95,7 @@ var hints = []struct {
 	{wraps(ssh.ErrConnection), "check that ssh HOST works without a prompt; if it asks for a password, run ssh-copy-id HOST"},
 	{wraps(syscall.EADDRINUSE), "stop the program that uses this port, or choose another port"},
 	{wraps(ssh.ErrNoSlurm), "name the hosts with --hosts"},
-	{wraps(carillon.ErrOtherBackend), "--backend chooses the backend, and --set mixed=true continues anyway"},
+	{wraps(carillon.ErrOtherBackend), "choose the job's original backend with --backend, or continue with --set mixed=true"},
 	{wraps(carillon.ErrDamagedCheckpoint), "run the same command with --resume"},
 	{isType[*carillon.TooLargeError], "--force starts it anyway"},
 }

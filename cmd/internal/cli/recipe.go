@@ -12,6 +12,7 @@ import (
 	"carillon"
 	"carillon/data/records"
 	"carillon/internal/hub"
+	"carillon/job/recipe"
 	"carillon/run"
 )
 
@@ -150,10 +151,10 @@ func loadRecipe(path string, pending []string) (carillon.Recipe, error) {
 		return carillon.Recipe{}, err
 	}
 
-	recipe, err := carillon.LoadRecipe(path, pending...)
+	loaded, err := recipe.Load(path, pending...)
 	if err != nil && records.IsFileName(path) {
 		err = fmt.Errorf("%s is data, not a recipe: carillon train %[1]s --base MODEL trains on it, "+
 			"and carillon init %[1]s --base MODEL writes a recipe; docs/guides/base-models.md helps you to choose a model", path)
 	}
-	return recipe, err
+	return loaded, err
 }
