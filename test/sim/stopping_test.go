@@ -64,13 +64,26 @@ func (w *world) checkSaved(stop func()) {
 	w.t.Helper()
 	cannotSave := func(n *nodeProcess) bool { return n.lastHeartbeat().Error != "" && n.lastHeartbeat().StoreError != "" }
 	before := w.cluster.current()
-	step := highestStep(slices.DeleteFunc(w.members(), cannotSave))
+	finished := map[*nodeProcess]uint64{}
+	for _, n := range slices.DeleteFunc(w.members(), cannotSave) {
+		finished[n] = n.lastHeartbeat().Step
+	}
+
 	mayLoseSteps := w.anyMember(func(hb *wire.NodeHeartbeat) bool {
 		isRollingBack := hb.Ready && hb.Generation != before.Generation
 		return hb.Leaving || isRollingBack
 	})
 
 	stop()
+
+	// A device may fail meanwhile. If it held sharded state, its node offers only the step of the last write-back.
+	var step uint64
+	for n, offered := range finished {
+		if hb := n.lastHeartbeat(); hb.Error != "" {
+			offered = min(offered, hb.Step)
+		}
+		step = max(step, offered)
+	}
 	if step == 0 || mayLoseSteps {
 		return
 	}
