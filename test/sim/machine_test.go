@@ -192,6 +192,7 @@ type nodeProcess struct {
 	ctx        context.Context // ends with the process
 	kill       func()
 	evaluating atomic.Bool                  // whether the most recent batch is a validation batch
+	mayShard   atomic.Bool                  // whether the node can keep its state on its devices
 	fault      atomic.Value                 // holds a value of type fault
 	onUpdate   atomic.Pointer[func()]       // optional hook, called by toy.convert
 	onExchange atomic.Pointer[exchangeHook] // optional hook

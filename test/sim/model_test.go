@@ -73,6 +73,7 @@ func newModel(n *nodeProcess, spec job.Spec) *node.Model {
 		s := newToySharding(m)
 		model = enginetest.Model(m.Buckets, m, s.second)
 		sharding = s
+		n.mayShard.Store(true)
 	}
 
 	if spec.TaskType.HasGroups() {

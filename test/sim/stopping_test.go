@@ -79,7 +79,7 @@ func (w *world) checkSaved(stop func()) {
 	// A device may fail meanwhile. If it held sharded state, its node offers only the step of the last write-back.
 	var step uint64
 	for n, offered := range finished {
-		if hb := n.lastHeartbeat(); hb.Error != "" {
+		if hb := n.lastHeartbeat(); hb.Error != "" && n.mayShard.Load() {
 			offered = min(offered, hb.Step)
 		}
 		step = max(step, offered)
