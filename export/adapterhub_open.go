@@ -77,7 +77,7 @@ func checkBottleneckKeys(data []byte) error {
 	// The JSON of an empty configuration omits "architecture".
 	unknown, err := unknownKeys(c.Config, bottleneckConfig{}, map[string]any{"architecture": nil})
 	if len(unknown) > 0 {
-		return fmt.Errorf("config: %s; the key is unknown", unknown[0])
+		return fmt.Errorf("config: unknown key %.100q", unknown[0])
 	}
 	return err
 }

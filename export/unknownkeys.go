@@ -16,8 +16,8 @@ func (a AdapterInfo) UnknownKeysWarning() string {
 	return fmt.Sprintf("unknown keys in %s are ignored: %.400s", adapterConfigFile, strings.Join(a.unknownKeys, ", "))
 }
 
-// unknownKeys returns "key is value" for each key of the JSON object config that has a value, and that is not a key of the
-// JSON encoding of any of known. The result is sorted.
+// unknownKeys returns the sorted keys of the JSON object config that have a value, and that are not keys of the JSON
+// encoding of any of known.
 func unknownKeys(config []byte, known ...any) ([]string, error) {
 	var options map[string]json.RawMessage
 	if err := json.Unmarshal(config, &options); err != nil {
@@ -42,7 +42,7 @@ func unknownKeys(config []byte, known ...any) ([]string, error) {
 	var unknown []string
 	for key, value := range options {
 		if !emptyValues[string(value)] {
-			unknown = append(unknown, fmt.Sprintf("%s is %s", key, value))
+			unknown = append(unknown, key)
 		}
 	}
 	slices.Sort(unknown)

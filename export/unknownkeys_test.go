@@ -35,7 +35,7 @@ func TestUnknownKeysGetAWarning(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		const want = "unknown keys in adapter_config.json are ignored: new_scale is 2, use_new_variant is true"
+		const want = "unknown keys in adapter_config.json are ignored: new_scale, use_new_variant"
 		info, _, err = Open(dir)
 		if got := info.UnknownKeysWarning(); err != nil || got != want {
 			t.Errorf("%s: warning %q, error %v; want %q", path, got, err, want)

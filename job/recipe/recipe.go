@@ -56,7 +56,7 @@ func Load(path string, pending ...string) (Recipe, error) {
 // output_dir. The error is a *job.InputError with a line for each mistake.
 //
 // pending are changes that the caller will apply with [Recipe.With], such as method=lora. Parse does not apply them, but accepts
-// a recipe that is valid only with them.
+// a recipe that is valid only with them. If one is invalid, Parse checks only the syntax of the keys and values.
 func Parse(file string, text []byte, pending ...string) (Recipe, error) {
 	root, err := parseYAML(text)
 	if err != nil {
