@@ -15,7 +15,7 @@ import (
 )
 
 // Version is the version of entries and of the state's snapshots. Increment it with every change to either, or to Apply: all
-// coordinators must derive the same state from the same log, so they refuse any other version.
+// coordinators must derive the same state from the same log, so they refuse a later version. earlier.go converts the earlier ones.
 const Version = 8
 
 // Entry is one change that the coordinators agreed on. Exactly one of the pointers is
@@ -237,7 +237,7 @@ func (e Entry) Encode() ([]byte, error) {
 	return json.Marshal(e)
 }
 
-// Decode parses an entry of the log. It refuses other versions and unknown fields.
+// Decode parses an entry of the log. It refuses unknown versions and fields.
 func Decode(data []byte) (e Entry, err error) {
 	if err := decodeKnown(data, &e); err != nil {
 		return Entry{}, fmt.Errorf("ledger entry: %w", err)
@@ -249,14 +249,14 @@ func Decode(data []byte) (e Entry, err error) {
 var ErrOtherVersion = errors.New("another version of carillon wrote this; install the version that the other coordinators run, " +
 	"or upgrade them all as docs/cluster/setup.md#upgrading says")
 
-// decodeKnown decodes JSON. It returns ErrOtherVersion if the version differs or a field is unknown.
+// decodeKnown decodes JSON. It returns ErrOtherVersion if the version or a field is unknown.
 func decodeKnown(data []byte, to any) error {
 	var header struct{ Version int }
 	if err := json.Unmarshal(data, &header); err != nil {
 		return err
 	}
-	if header.Version != Version {
-		return fmt.Errorf("it has version %d, and this program reads %d: %w", header.Version, Version, ErrOtherVersion)
+	if header.Version < oldestVersion || header.Version > Version {
+		return fmt.Errorf("it has version %d, and this program reads %d to %d: %w", header.Version, oldestVersion, Version, ErrOtherVersion)
 	}
 
 	d := json.NewDecoder(bytes.NewReader(data))

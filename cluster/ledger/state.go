@@ -135,6 +135,7 @@ func (s *State) Apply(e Entry) error {
 	if err := next.applyEntry(e); err != nil {
 		return err
 	}
+	next.undoLaterRules(e, s)
 
 	*s = next
 	return nil
@@ -442,10 +443,10 @@ func formerMembers(j *Job, r roster.Roster) []job.NodeID {
 // Encode serializes the state for a snapshot.
 func (s *State) Encode() ([]byte, error) { return json.Marshal(s) }
 
-// DecodeState parses a snapshot. It refuses other versions and unknown fields.
+// DecodeState parses a snapshot. It refuses unknown versions and fields.
 func DecodeState(data []byte) (State, error) {
-	var s State
-	if err := decodeKnown(data, &s); err != nil {
+	s, err := decodeAnyState(data)
+	if err != nil {
 		return State{}, fmt.Errorf("ledger snapshot: %w", err)
 	}
 	return s, nil
