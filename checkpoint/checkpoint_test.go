@@ -512,7 +512,7 @@ func TestInvalidManifests(t *testing.T) {
 
 func TestInvalidHeads(t *testing.T) {
 	for _, text := range []string{
-		"", "x", "{}", `{"version":1}`, `{"version":3,"manifest":"j1/0-1/x"}`, `{"version":3,"manifest":"../manifest-00.json"}`,
+		"", "x", "{}", `{"version":4}`, `{"version":3,"manifest":"j1/0-1/x"}`, `{"version":3,"manifest":"../manifest-00.json"}`,
 	} {
 		store := &objstore.Mem{}
 		if _, err := store.CompareAndSwap(t.Context(), HeadKey(id), "", []byte(text)); err != nil {

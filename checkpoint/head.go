@@ -86,6 +86,8 @@ func parseHead(b []byte) (h Head, err error) {
 	if h.Version == 0 {
 		return Head{}, fmt.Errorf("%w (it has no format version)", ErrDamagedHead)
 	}
+
+	h.migrate()
 	if h.Version != Version {
 		return Head{}, fmt.Errorf("unknown format version %d; this program supports %d", h.Version, Version)
 	}

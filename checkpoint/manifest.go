@@ -114,6 +114,16 @@ func (m Manifest) Name() string { return Name(m.Generation, m.Step) }
 // Key returns the key of a manifest that was read from a store.
 func (m Manifest) Key() string { return m.key }
 
+// FingerprintFor returns the fingerprint that a backend must have to continue from the checkpoint with the given spec. It is "", which
+// admits any, if the job has been upgraded since: another version gives another fingerprint on the same hardware.
+func (m Manifest) FingerprintFor(spec job.Spec) string {
+	var saved job.Spec
+	if json.Unmarshal(m.Spec, &saved) == nil && len(saved.Upgrades) < len(spec.Upgrades) {
+		return ""
+	}
+	return m.Fingerprint
+}
+
 // ErrOtherJob says that a checkpoint's identity differs from the job's.
 var ErrOtherJob = errcode.New(errcode.OtherJob, "the store holds another job of this name")
 
@@ -203,6 +213,9 @@ func parseManifest(key string, b []byte) (m Manifest, err error) {
 	}
 
 	if err := json.Unmarshal(b, &m); err != nil {
+		return m, fmt.Errorf("%s: %w", key, err)
+	}
+	if err := m.migrate(); err != nil {
 		return m, fmt.Errorf("%s: %w", key, err)
 	}
 	if err := m.validate(); err != nil {

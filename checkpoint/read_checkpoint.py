@@ -24,13 +24,13 @@ def read(store, key, want):
 
 def manifest_of(store, job):
     head = json.loads((store / job / "HEAD").read_text())
-    if head["version"] != 3:
+    if head["version"] not in (1, 2, 3):
         sys.exit(f"HEAD: version {head['version']} is not known")
     if not head["manifest"]:
         sys.exit(f"job {job} has saved nothing yet")
     name = head["manifest"].rsplit("/", 1)[1]
     m = json.loads(read(store, head["manifest"], name[len("manifest-"):-len(".json")]))
-    if (m["version"], m["state_version"]) != (3, 1):
+    if m["version"] not in (1, 2, 3) or m["state_version"] != 1:
         sys.exit(f"{head['manifest']}: its versions are not known")
     return m
 

@@ -46,11 +46,14 @@ func (s Spec) ChoosesByScore() bool { return s.LoadBestModelAtEnd && !s.IsJudged
 
 // KeepsState reports whether the checkpoint of a step will be needed after training, to choose the best one or to
 // measure forgetting. Such a checkpoint is always saved, and save_total_limit does not remove it. Neither does it remove a fork's
-// first checkpoint, which is the earliest state that the fork can return to.
+// first checkpoint, which is the earliest state that the fork can return to, or that of an upgrade, from which the job can be reproduced.
 func (s Spec) KeepsState(step, steps uint64) bool {
 	isScoredLater := step > 0 && s.ChoosesByScore() && s.CountsForBest(step, steps)
 	startsFork := s.IsFork() && step == s.Fork.Step
-	return isScoredLater || startsFork || s.WatchesState(step, steps)
+
+	upgrade, isUpgraded := s.LastUpgrade()
+	startsVersion := isUpgraded && step > 0 && step == upgrade.Step
+	return isScoredLater || startsFork || startsVersion || s.WatchesState(step, steps)
 }
 
 // LastStep returns the step after which the job pauses or finishes, given its total number of steps.

@@ -42,7 +42,7 @@ func (s *Spec) UnmarshalJSON(b []byte) error {
 	}
 
 	*s = Spec(e.plain)
-	return nil
+	return s.migrate(b)
 }
 
 // Encode returns the spec as JSON. It panics if a number is NaN or infinite, which no recipe
@@ -67,7 +67,7 @@ func Canonical(v any) []byte {
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
 }
 
-// ErrOtherVersion means that this program cannot continue a job, because its results would differ from those
-// of the version that started the job.
+// ErrOtherVersion means that this program cannot take part in a job, because its results would differ from those
+// of the version that has submitted the job.
 var ErrOtherVersion = errors.New("this job was started by another version of carillon, which gives different results: " +
 	"finish it with that version")

@@ -423,6 +423,9 @@ type Saving struct {
 
 	// PauseAfter is the step after which the job pauses until it is resumed; 0 means no pause. It is not a recipe key.
 	PauseAfter uint64 `json:"pause_after,omitempty"`
+	// Upgrades are the steps after which another version of Carillon has continued the job, the earliest first. It is not a
+	// recipe key.
+	Upgrades []Upgrade `json:"upgrades,omitempty"`
 }
 
 // Placement says on which machines the job runs.

@@ -37,7 +37,7 @@ const pruneDir = "_prune/"
 // These patterns match whole keys. A prefix such as "models/" would not identify an input, because a job may be named
 // "models" too, and its checkpoints would then have the same prefix.
 var (
-	inputKey = regexp.MustCompile(`^(shards/[0-9a-f]{64}(\.json|/[0-9a-f]{64})` +
+	inputKey = regexp.MustCompile(`^(shards/[0-9a-f]{64}(\.json|/[0-9a-f]{64})|` + wholeShardPattern +
 		`|inits/[0-9a-f]{64}\.safetensors` +
 		`|models/(files/)?[0-9a-f]{64}\.json|models/pieces/[0-9a-f]{64})$`)
 	holdKey         = regexp.MustCompile(`^[^_/][^/]*/holds/[^/]+$`)
@@ -50,7 +50,7 @@ func inputOf(key string) string {
 	if parts := strings.Split(key, "/"); len(parts) == 3 && parts[0] == "shards" {
 		return checkpoint.ShardKey(parts[1])
 	}
-	return key
+	return migrateKey(key)
 }
 
 func newHoldKey(id job.ID) string { return string(id) + "/holds/" + rand.Text() }
@@ -83,6 +83,10 @@ func readRecord(ctx context.Context, store objstore.Store, key string) (record, 
 	}
 	if r.Version != version {
 		return r, fmt.Errorf("%s: unknown format version %d; this program supports %d", key, r.Version, version)
+	}
+
+	for i, input := range r.Inputs {
+		r.Inputs[i] = migrateKey(input)
 	}
 	return r, nil
 }

@@ -61,6 +61,9 @@ func Fetch(ctx context.Context, store objstore.Store, hash, path string, progres
 // download completes the file at path, which an interrupted download may have left, and opens it.
 func download(ctx context.Context, store objstore.Store, hash, path string, progress Progress) (*shard.Set, error) {
 	m, err := readManifest(ctx, store, hash)
+	if errors.Is(err, objstore.ErrNotExist) {
+		return downloadWhole(ctx, store, hash, path, progress)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -101,17 +104,26 @@ func download(ctx context.Context, store objstore.Store, hash, path string, prog
 		return nil, err
 	}
 
+	s, err := openDownloaded(path, hash)
+	if err != nil {
+		return nil, err
+	}
+
+	// Another machine may have planned the job's steps by the manifest's counts.
+	if s.EpochLen() != m.EpochExamples || s.ValidationLen() != m.ValidationExamples {
+		return nil, errors.Join(fmt.Errorf("%w: its manifest has wrong numbers of examples", ErrDamaged), s.Close())
+	}
+	return s, nil
+}
+
+// openDownloaded opens a shard that has come from the store. It removes a damaged one.
+func openDownloaded(path, hash string) (*shard.Set, error) {
 	s, err := shard.OpenAs(path, hash)
 	if _, isLocal := errors.AsType[syscall.Errno](err); isLocal {
 		return nil, err
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%w: %w", ErrDamaged, err), os.Remove(path))
-	}
-
-	// Another machine may have planned the job's steps by the manifest's counts.
-	if s.EpochLen() != m.EpochExamples || s.ValidationLen() != m.ValidationExamples {
-		return nil, errors.Join(fmt.Errorf("%w: its manifest has wrong numbers of examples", ErrDamaged), s.Close())
 	}
 	return s, nil
 }

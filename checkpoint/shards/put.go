@@ -28,7 +28,7 @@ func Put(ctx context.Context, store objstore.Store, path string, progress Progre
 	}
 
 	hash := summary.Hash.String()
-	_, statErr := Stat(ctx, store, hash)
+	_, statErr := statChunks(ctx, store, hash)
 	if !errors.Is(statErr, objstore.ErrNotExist) && !errors.Is(statErr, ErrDamaged) {
 		return statErr
 	}

@@ -97,6 +97,18 @@ func readManifest(ctx context.Context, store objstore.Store, hash string) (Manif
 // Stat returns the manifest of the shard with a hash in hex. Its error wraps objstore.ErrNotExist if the store has no such shard, and
 // ErrDamaged if a chunk is missing, or Fetch has marked the shard. It downloads no chunk.
 func Stat(ctx context.Context, store objstore.Store, hash string) (Manifest, error) {
+	m, err := statChunks(ctx, store, hash)
+	if !errors.Is(err, objstore.ErrNotExist) {
+		return m, err
+	}
+
+	if m, err = statWhole(ctx, store, hash); err != nil {
+		return m, fmt.Errorf("%s: %w", checkpoint.ShardKey(hash), err)
+	}
+	return m, nil
+}
+
+func statChunks(ctx context.Context, store objstore.Store, hash string) (Manifest, error) {
 	m, err := readManifest(ctx, store, hash)
 	if err != nil {
 		return m, err

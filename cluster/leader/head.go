@@ -178,11 +178,16 @@ func (w storeWorker) followHead(ctx context.Context, j *ledger.Job, reason strin
 		return nil
 	}
 
+	spec, err := w.l.specs.get(j)
+	if err != nil {
+		return err
+	}
+
 	claim.Name = m.Name()
 	claim.Step = m.Step
 	claim.BestSoFar = m.BestSoFar
 	claim.EvalDue = m.EvalDue
-	claim.Fingerprint = m.Fingerprint
+	claim.Fingerprint = m.FingerprintFor(spec)
 	claim.Mixed = m.Mixed
 	claim.DeviceSettings = m.DeviceSettings
 	return w.recordClaim(ctx, j, head, claim)

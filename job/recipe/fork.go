@@ -19,18 +19,19 @@ var batchSizeKeys = []string{"batch_size", "lanes", "micro_batch_size"}
 // Defaults that a saved recipe leaves out are chosen again, such as the lengths that must fit the examples.
 func (r *resolver) keptFromParent(k *key) reflect.Value {
 	parent := r.facts.Parent.Spec
-	if parent == nil || k.unsaved {
-		return reflect.Value{}
-	}
-
-	isChanged := func(name string) bool {
-		other := keysByName[name]
-		return r.wrote(name) && !other.in(&r.spec).Equal(other.in(parent))
-	}
-	if slices.Contains(batchSizeKeys, k.name) && slices.ContainsFunc(batchSizeKeys, isChanged) {
+	if parent == nil || k.unsaved || r.changesBatch(k, parent) {
 		return reflect.Value{}
 	}
 	return k.in(parent)
+}
+
+// changesBatch reports whether k is one of batchSizeKeys, and the recipe sets one of them to another value than before.
+func (r *resolver) changesBatch(k *key, before *job.Spec) bool {
+	isChanged := func(name string) bool {
+		other := keysByName[name]
+		return r.wrote(name) && !other.in(&r.spec).Equal(other.in(before))
+	}
+	return slices.Contains(batchSizeKeys, k.name) && slices.ContainsFunc(batchSizeKeys, isChanged)
 }
 
 // A Change is a key that has different values in two jobs. The values are in the syntax of Recipe.With.

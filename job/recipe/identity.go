@@ -17,7 +17,8 @@ import (
 	"carillon/job"
 )
 
-// IdentityFormat is hashed into every identity. Raise it when the hashed fields or a job's arithmetic change.
+// IdentityFormat is hashed into every identity. Raise it when the hashed fields, a job's arithmetic or a backend's fingerprint change.
+// Stored jobs then continue with an upgrade (Upgrade).
 const IdentityFormat = 14
 
 // IsInIdentity reports whether a key of a recipe can change the trained weights.
@@ -29,8 +30,13 @@ func IsInIdentity(name string) bool {
 // Identity returns the hash that names a job: two jobs with the same identity train the same weights, given the same
 // kind of device and the same job.DeviceSettings, which the backend's fingerprint checks. It is the SHA-256 of
 // the canonical JSON (sorted keys, shortest numbers) of all settings that can change the weights. The hashes of the base
-// model, the data and the initial adapter replace their paths.
+// model, the data and the initial adapter replace their paths. A job keeps its identity if another version continues it (Upgrade).
 func Identity(s job.Spec, base, data [32]byte) [32]byte {
+	return keptIdentity(s, hashJob(s, base, data))
+}
+
+// hashJob returns the identity that a job has if this program begins it.
+func hashJob(s job.Spec, base, data [32]byte) [32]byte {
 	m := identityFields(s)
 	// A run that can be extended with a larger max_steps must remain the same job when that happens.
 	if s.CanContinue() {
@@ -117,6 +123,7 @@ func identityFields(s job.Spec) map[string]any {
 	delete(m, "version")
 	delete(m, "input")
 	delete(m, "pause_after")
+	delete(m, "upgrades")
 
 	// The identity depends on the contents of files, not on their paths.
 	delete(m, "base_model")

@@ -95,8 +95,7 @@ func optimizerKeys() []key {
 		{name: "weight_decay", doc: "0, none", bounds: between(0, 1e6), remote: anyValue},
 		{name: "adam_beta1", value: 0.9, reason: asInTransformers, bounds: belowOne, remote: anyValue},
 		{name: "adam_beta2", value: 0.999, reason: asInTransformers, bounds: belowOne, remote: anyValue},
-		// A smaller epsilon would magnify the gradients whose second moment is flushed to zero (optim.Tiny).
-		{name: "adam_epsilon", value: 1e-8, reason: asInTransformers, bounds: between(1e-12, 1), remote: anyValue},
+		{name: "adam_epsilon", value: 1e-8, reason: asInTransformers, bounds: between(job.MinAdamEpsilon, 1), remote: anyValue},
 		{name: "max_grad_norm", value: 1.0, reason: asInTransformers, bounds: between(0, 1e30), remote: anyValue},
 		{
 			name:   "compression",

@@ -29,6 +29,8 @@ type Recipe struct {
 	values map[*key]written
 	lines  map[string]int // the line of each key, section and entry in the file
 	notes  []string
+
+	earlier *earlierDefaults // nil unless WithDefaultsOf has set it
 }
 
 // written is a value that a recipe sets. It has the type of the key's field in job.Spec, and must not be modified.

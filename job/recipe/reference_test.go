@@ -317,6 +317,7 @@ func (k *key) typeSchema(t reflect.Type) schema {
 func TestRowsAreComplete(t *testing.T) {
 	derived := []string{
 		"input", "target_scale", "new_head", "head_bias", "group_rows", "stop_tokens", "reasoning_tags", "pause_after", "fork",
+		"upgrades",
 	}
 
 	structs := map[string]reflect.Type{"": reflect.TypeFor[job.Spec]()}

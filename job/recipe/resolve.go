@@ -133,6 +133,10 @@ func (r *resolver) defaultOf(k *key) (any, Setting) {
 		return value.Interface(), Setting{Source: source}
 	}
 
+	if kept := r.keptFromEarlierVersion(k); kept.IsValid() {
+		return kept.Interface(), Setting{Source: FromCheckpoint}
+	}
+
 	if k.choose != nil && !r.isDecided(k) {
 		if saved := r.saved(k); saved.IsValid() {
 			return saved.Interface(), Setting{Source: FromCheckpoint}
@@ -243,6 +247,7 @@ func (r *resolver) setDerivedFields() {
 		s.StopTokens = saved.StopTokens
 		s.ReasoningTags = saved.ReasoningTags
 		s.Fork = saved.Fork
+		s.Upgrades = saved.Upgrades
 		return
 	}
 
