@@ -139,6 +139,8 @@ type training struct {
 	attached    bool   // whether this process only waits for a job that an earlier process submitted
 	resumedStep uint64 // the step of the checkpoint from which the job continues
 
+	upgradedData string // the hash of an upgraded job's tokenized data, if that is lost
+
 	earlierFailure history.Failure // how the job had ended before it was resumed on hosts
 
 	deviceSettings *job.DeviceSettings // those of that checkpoint, or else of the plan
@@ -320,6 +322,9 @@ func (t *training) identify(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	if err := t.checkUpgradedData(); err != nil {
+		return err
+	}
 
 	t.run.Identity = fmt.Sprintf("%x", recipe.Identity(t.spec, t.baseHash, t.data.hash))
 	return nil
@@ -348,6 +353,7 @@ func (t *training) begin(ctx context.Context) (err error) {
 	}
 
 	t.recordOrigin()
+	t.recordUpgrades(t.spec)
 	if r.Files.Recipe, err = run.WriteRecipe(r.Dir, r.Job, t.plan.Recipe, t.spec); err != nil {
 		return err
 	}

@@ -16,7 +16,9 @@ func (t *training) recordOrigin() {
 	o := &t.run.Origin
 	if earlier, err := run.Open(t.run.Dir); err == nil && t.plan.Resume {
 		o.Programs = earlier.Origin.Programs
-		if earlier.Origin.Fingerprint != "" {
+		u, isUpgraded := t.spec.LastUpgrade()
+		getsNewFingerprint := isUpgraded && u.Step == t.resumedStep
+		if earlier.Origin.Fingerprint != "" && !getsNewFingerprint {
 			o.Backend = cmp.Or(earlier.Origin.Backend, o.Backend) // It belongs to the fingerprint, which a job keeps.
 		}
 
@@ -39,6 +41,13 @@ func (t *training) recordCheckpoint(ctx context.Context) {
 	}
 	t.run.Origin.Fingerprint = m.Fingerprint
 	t.run.Origin.DeviceSettings = m.DeviceSettings
+
+	// A cluster upgrades its jobs by itself, so only the checkpoint knows at which step.
+	if saved, err := savedSpec(m, t.run.Dir); err == nil && saved.IsUpgraded() {
+		t.spec.Upgrades = saved.Upgrades
+		t.run.Origin.Spec = t.spec.Encode()
+		t.recordUpgrades(saved)
+	}
 
 	// The digest of the final state is normally recorded by the export, which NoResult skips.
 	if t.NoResult && m.Step == t.run.Steps {

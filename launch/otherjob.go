@@ -60,10 +60,6 @@ func (t *training) checkSameJob(ctx context.Context, m checkpoint.Manifest) erro
 		return fmt.Errorf("%s was trained on a base model with hash %.16s, but %s now has %.16s",
 			t.location(), m.BaseHash, t.plan.Spec.BaseModel, want)
 	}
-
-	if err := recipe.CheckVersion(t.spec, m.Identity, m.BaseHash, m.DataHash); err != nil {
-		return fmt.Errorf("%s: %w; or choose another %s and train from scratch", t.location(), err, t.locationKey())
-	}
 	return nil
 }
 

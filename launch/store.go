@@ -26,6 +26,11 @@ var ErrNoRun = errors.New("there is no run to resume here")
 func Resume(ctx context.Context, env run.Env, r recipe.Recipe, runner Runner) (*plan.Plan, error) {
 	m, err := savedManifest(ctx, r, Options{Runner: runner}.runner())
 	if errors.Is(err, objstore.ErrNotExist) {
+		_, inCluster := runner.(Cluster)
+		if saved, ok := submittedByOtherVersion(r.Spec().OutputDir); ok && inCluster {
+			return plan.Continue(ctx, env, r, saved)
+		}
+
 		p, err := plan.Make(ctx, env, r)
 		if err != nil {
 			return nil, err
@@ -37,7 +42,7 @@ func Resume(ctx context.Context, env run.Env, r recipe.Recipe, runner Runner) (*
 		return nil, err
 	}
 
-	saved, err := recipe.DecodeSpec(m.Spec)
+	saved, err := savedSpec(m, r.Spec().OutputDir)
 	if err != nil {
 		return nil, err
 	}
@@ -226,7 +231,10 @@ var ErrHasCheckpoint = errors.New("already holds a checkpoint")
 func (t *training) findStartingPoint(ctx context.Context) error {
 	m, manifestErr := newestManifest(ctx, t.store, t.run.Job)
 	if errors.Is(manifestErr, objstore.ErrNotExist) {
-		return t.startFresh()
+		if err := t.startFresh(); err != nil {
+			return err
+		}
+		return t.upgradeAtStart(ctx)
 	}
 
 	// The store has a checkpoint, so this may be a resumed job, which is allowed to overwrite the model that it exported
@@ -272,6 +280,9 @@ func (t *training) startFromCheckpoint(ctx context.Context, m checkpoint.Manifes
 		if m, err = t.recoverCheckpoint(ctx, m); err != nil {
 			return err
 		}
+	}
+	if err := t.upgradeAt(m); err != nil {
+		return err
 	}
 	return t.resumeFrom(m)
 }

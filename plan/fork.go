@@ -46,12 +46,17 @@ func (p *Plan) placeFork(ctx context.Context, env run.Env) error {
 	if err != nil {
 		return err
 	}
+	hashes, err := p.DataHashes(ctx, env)
+	if err != nil {
+		return err
+	}
 
 	before := p.parent.Spec
 	theirs := p.parent.Lineage
 	fork := job.Fork{Step: p.parent.Step, Digest: digest, DataSince: p.parent.Step, FirstCandidate: p.parent.Step + 1}
 
-	hasSameData := own.TrainSHA256 == theirs.TrainSHA256 && own.EpochRows == theirs.EpochRows
+	hasSameExamples := own.TrainSHA256 == theirs.TrainSHA256 || hashes.Examples == p.parent.ExamplesSHA256
+	hasSameData := hasSameExamples && own.EpochRows == theirs.EpochRows
 	if hasSameData {
 		fork.Position = before.PositionAfter(fork.Step, theirs.EpochRows)
 		fork.DataSince = before.Fork.DataSince
@@ -76,7 +81,8 @@ func (p *Plan) placeFork(ctx context.Context, env run.Env) error {
 	}
 
 	record := run.Fork{Parent: p.parent.Dir, Step: fork.Step, Changes: changes, OtherData: !hasSameData}
-	p.forks = append(slices.Clip(theirs.Forks), record)
+	isLaterUpgrade := func(f run.Fork) bool { return f.IsUpgrade() && f.Step >= fork.Step }
+	p.forks = append(slices.DeleteFunc(slices.Clone(theirs.Forks), isLaterUpgrade), record)
 	p.noteFork(record)
 	return nil
 }

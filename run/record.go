@@ -96,7 +96,7 @@ type Origin struct {
 
 // Lineage holds the forks that have led to a run, and what a further fork must know of its data.
 type Lineage struct {
-	Forks []Fork `json:"forks,omitempty"` // the earliest first; the last one has started this run
+	Forks []Fork `json:"forks,omitempty"` // the earliest first; the last that is no upgrade has started this run
 
 	TrainSHA256      string `json:"train_sha256"`      // the training examples as text
 	ValidationSHA256 string `json:"validation_sha256"` // the validation examples as text
@@ -104,13 +104,20 @@ type Lineage struct {
 	ValidationTokens int    `json:"validation_tokens"`
 }
 
-// Fork says what has changed where a run was forked.
+// Fork says what has changed where a run was forked, or where another version of Carillon has continued it.
 type Fork struct {
 	Parent    string          `json:"parent"` // its directory
 	Step      uint64          `json:"step"`
 	Changes   []recipe.Change `json:"changes,omitempty"`
 	OtherData bool            `json:"other_data,omitempty"` // whether the training data has changed
+
+	// Only an upgrade has these versions (job.Upgrade). Its Parent is the run itself.
+	FromProgram string `json:"from_program,omitempty"`
+	ToProgram   string `json:"to_program,omitempty"`
 }
+
+// IsUpgrade reports whether the same run has continued under another version.
+func (f Fork) IsUpgrade() bool { return f.ToProgram != "" }
 
 // Describe lists what the fork has changed.
 func (f Fork) Describe() string {

@@ -113,6 +113,7 @@ func Open(dir string) (*Run, error) {
 		return nil, job.BadInput(fmt.Errorf("%s: %w", r.Path(RecordFile), err))
 	}
 
+	r.migrate()
 	r.SetExport(r.Files.Export)
 	return r, nil
 }
@@ -215,7 +216,8 @@ func ResultIn(dir string) (string, error) {
 
 // Settings returns the run's recipe with all settings. Its output_dir is the run's current directory.
 func (r *Run) Settings() (recipe.Recipe, error) {
-	saved, err := recipe.Load(r.Path(r.Files.Recipe))
+	migration := r.recipeMigration()
+	saved, err := recipe.Load(r.Path(r.Files.Recipe), migration...)
 	if err != nil {
 		return saved, err
 	}
@@ -223,7 +225,7 @@ func (r *Run) Settings() (recipe.Recipe, error) {
 	_, owner := r.Job.Split()
 	saved.Name = saved.Name.OwnedBy(owner)
 	saved.Untrusted = true
-	if saved, err = saved.With(r.movedPaths(saved.Spec())...); err != nil {
+	if saved, err = saved.With(append(migration, r.movedPaths(saved.Spec())...)...); err != nil {
 		return saved, err
 	}
 	return saved.With(append(r.shiftedPaths(saved.Spec()), "output_dir="+r.Dir)...)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/run"
@@ -55,6 +56,11 @@ func (c Chart) withForks(forks []run.Fork) Chart {
 // historyLines says what each fork has changed, and which steps were skipped.
 func historyLines(r run.Record, steps run.Curve) (lines []string) {
 	for _, f := range r.Lineage.Forks {
+		if f.IsUpgrade() {
+			lines = append(lines, fmt.Sprintf("upgraded after step %d, from %s to %s",
+				f.Step, job.NameProgram(f.FromProgram), job.NameProgram(f.ToProgram)))
+			continue
+		}
 		lines = append(lines, fmt.Sprintf("forked from %s after step %d: %s", filepath.Base(f.Parent), f.Step, f.Describe()))
 	}
 

@@ -74,7 +74,7 @@ func (x *reproduction) compareShards(ctx context.Context) string {
 		return ""
 	}
 
-	original, err := x.openRunsShard(ctx)
+	original, _, err := x.openRunsShard(ctx)
 	if err != nil {
 		return fmt.Sprintf("; which ones is unknown without the run's %s (%v)", run.DataFile, err)
 	}
@@ -104,23 +104,26 @@ func (x *reproduction) compareShards(ctx context.Context) string {
 	return suffix + fmt.Sprintf("; step %d is the first with a different batch", step)
 }
 
-// openRunsShard opens the tokenized data of the original run. If the copy in the run's directory cannot be used,
-// it downloads the data from the run's store.
-func (x *reproduction) openRunsShard(ctx context.Context) (*shard.Set, error) {
-	set, err := shard.OpenAs(x.run.Path(run.DataFile), x.run.DataSHA256)
+// openRunsShard opens the tokenized data of the original run, and also returns its path. If the copy in the run's directory cannot
+// be used, it downloads the data from the run's store.
+func (x *reproduction) openRunsShard(ctx context.Context) (_ *shard.Set, path string, _ error) {
+	path = x.run.Path(run.DataFile)
+	set, err := shard.OpenAs(path, x.run.DataSHA256)
 	if err == nil {
-		return set, nil
+		return set, path, nil
 	}
 
 	store, errStore := x.openStore(ctx)
 	if errStore != nil {
 		// Report why the local copy could not be opened, which is more useful than the store's error.
-		return nil, err
+		return nil, "", err
 	}
 
-	return shards.Fetch(ctx, store, x.run.DataSHA256, x.shardPath()+".run", func(done, total int64) {
+	path = x.shardPath() + ".run"
+	set, err = shards.Fetch(ctx, store, x.run.DataSHA256, path, func(done, total int64) {
 		x.env.Progress("downloading the run's tokenized dataset, MB", int(done/1e6), int(total/1e6))
 	})
+	return set, path, err
 }
 
 // diffRows compares the current tokenized rows with the original ones, ignoring their order. It returns the file and

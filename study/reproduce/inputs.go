@@ -22,6 +22,11 @@ func (x *reproduction) compareInputs(ctx context.Context) error {
 	if err := os.MkdirAll(x.Out, 0o755); err != nil {
 		return err
 	}
+	if x.recorded.IsUpgraded() {
+		return x.compareUpgradedInputs(ctx)
+	}
+
+	x.steps = x.plan.Steps()
 	hash, err := x.plan.WriteShard(ctx, x.env, x.shardPath())
 	if err != nil {
 		return err

@@ -6,7 +6,8 @@
 // recorded. A digest hashes the training state and its history. If the digest of a step was not recorded, a later
 // digest therefore still verifies that step.
 //
-// A fork is reproduced with its whole chain: each ancestor is trained again up to the step of the fork.
+// A fork is reproduced with its whole chain: each ancestor is trained again up to the step of the fork. Steps that another version of
+// Carillon has trained are left out, and the result names that version.
 //
 // A difference is a result, not an error. The run's directory and checkpoints are only read.
 package reproduce
@@ -56,6 +57,7 @@ type reproduction struct {
 	spec     job.Spec // the run's saved recipe
 	recorded job.Spec // the settings in run.json
 	plan     *carillon.Plan
+	steps    uint64 // the number of steps of the whole job
 	result   *Result
 	parent   string  // the directory in which the parent of a fork was trained again, or ""
 	want     digests // the digests that the original run has recorded
@@ -74,7 +76,9 @@ func Run(ctx context.Context, env carillon.Env, dir string, o Options) (*Result,
 	}
 
 	// The first stage that finds a difference ends the comparison.
-	stages := []func(context.Context) error{x.readRun, x.reproduceParent, x.makePlan, x.compareInputs, x.copyCheckpoint, x.train}
+	stages := []func(context.Context) error{
+		x.readRun, x.skipOtherVersions, x.chooseWork, x.reproduceParent, x.makePlan, x.compareInputs, x.copyCheckpoint, x.train,
+	}
 	for _, stage := range stages {
 		if err := stage(ctx); err != nil {
 			return nil, err
@@ -86,6 +90,9 @@ func Run(ctx context.Context, env carillon.Env, dir string, o Options) (*Result,
 
 	x.result.Equal = x.result.Causes == nil
 	x.result.Page = filepath.Join(x.Out, pageFile)
+	if err := os.MkdirAll(x.Out, 0o755); err != nil {
+		return nil, err
+	}
 	return x.result, x.result.Document().Write(x.result.Page)
 }
 
@@ -116,8 +123,8 @@ func newDir(runDir, out string) (string, error) {
 	return dir, nil
 }
 
-// readRun reads what the run has recorded, and chooses the steps to compare.
-func (x *reproduction) readRun(ctx context.Context) error {
+// readRun reads what the run has recorded.
+func (x *reproduction) readRun(context.Context) error {
 	saved, err := x.run.Settings()
 	if err != nil {
 		return err
@@ -127,7 +134,11 @@ func (x *reproduction) readRun(ctx context.Context) error {
 	if x.recorded, err = recipe.DecodeSpec(x.run.Origin.Spec); err != nil {
 		return job.BadInput(fmt.Errorf("%s: origin.spec: %w", x.run.Path(run.RecordFile), err))
 	}
+	return nil
+}
 
+// chooseWork chooses what to compare.
+func (x *reproduction) chooseWork(ctx context.Context) error {
 	if !x.run.IsFitted() {
 		return x.chooseSteps(ctx)
 	}
@@ -137,7 +148,7 @@ func (x *reproduction) readRun(ctx context.Context) error {
 	if x.From > 0 || x.Steps > 0 {
 		return job.BadInput(fmt.Errorf("method %s has no steps and no checkpoints; it can only be reproduced in full", x.run.Method))
 	}
-	_, err = x.run.Result()
+	_, err := x.run.Result()
 	return err
 }
 
@@ -147,7 +158,11 @@ func (x *reproduction) makePlan(ctx context.Context) error {
 		return err
 	}
 
-	x.plan, err = carillon.NewPlan(ctx, x.env, recipe)
+	if x.recorded.IsUpgraded() {
+		x.plan, err = x.planUpgraded(ctx, recipe)
+	} else {
+		x.plan, err = carillon.NewPlan(ctx, x.env, recipe)
+	}
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}

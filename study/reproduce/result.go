@@ -31,6 +31,9 @@ type Result struct {
 	Difference string  `json:"difference,omitempty"` // what differed in training: a digest, the number of steps, or the weights
 	Causes     []Cause `json:"causes,omitempty"`     // the causes; empty only if Equal
 
+	// OtherVersions are the steps that are not compared, because another version has trained them.
+	OtherVersions []Steps `json:"other_versions,omitempty"`
+
 	Warnings []string `json:"warnings,omitempty"`
 	Page     string   `json:"page"`
 
@@ -74,6 +77,9 @@ func (r *Result) Document() report.Document {
 	s := report.Section{Text: r.sameness(), Warnings: r.Warnings, Chart: r.chart(), Picture: pictureFile}
 	if !r.Equal {
 		s.Text = r.differences()
+	}
+	for _, steps := range r.OtherVersions {
+		s.Text = append(s.Text, steps.String())
 	}
 	return report.Document{Title: "Reproduction of " + r.Run, Sections: []report.Section{s}}
 }

@@ -125,7 +125,7 @@ func (x *reproduction) trainOptions() carillon.TrainOptions {
 	// Decide whether training again must give the weights that the original run has exported. A run that was cut
 	// short by a deadline may have missed an evaluation. If it exports its best checkpoint instead of its last, the
 	// reproduction could then select a different checkpoint, although all steps are equal.
-	ranToCompletion := r.EarlyStopped || last == x.plan.Steps()
+	ranToCompletion := r.EarlyStopped || last == x.steps
 	isRepeatable := ranToCompletion || !x.spec.TracksBest()
 	hasResult := r.State == job.Paused || (r.State == job.Finished && isRepeatable)
 

@@ -30,6 +30,7 @@ type record struct {
 	Spec           job.Spec `json:"spec"`
 	BaseSHA256     string   `json:"base_sha256"`
 	ExamplesSHA256 string   `json:"examples_sha256"`
+	IdentityFormat int      `json:"identity_format,omitempty"` // recipe.IdentityFormat of the program that has begun the series
 }
 
 // ErrDirNotEmpty means that the output directory contains files, and Open cannot resume from them.

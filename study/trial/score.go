@@ -78,6 +78,8 @@ func (s Score) CheckComparable(other Score, m metrics.Metric) error {
 	isPerToken := m.Key == metrics.Loss || m.Key == metrics.Perplexity
 
 	switch {
+	case s.Fingerprint == eval.Fingerprint{} || other.Fingerprint == eval.Fingerprint{}:
+		return nil // An earlier program has stored the score. Its series has the same examples.
 	case s.Fingerprint.Records != other.Fingerprint.Records:
 		return fmt.Errorf("they are measured on different records (%d and %d), so their scores cannot be compared",
 			s.Examples, other.Examples)

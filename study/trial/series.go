@@ -15,6 +15,7 @@ import (
 	"carillon"
 	"carillon/eval"
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/job/rng"
 	"carillon/metrics"
 	"carillon/run"
@@ -51,6 +52,11 @@ type Series struct {
 // Open begins or resumes a series of trials of a plan's recipe. description says what the trials vary, and must be
 // the same when the series is resumed. common lists recipe changes for all trials.
 func Open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, description string, common ...string) (*Series, error) {
+	p, err := withEarlierDefaults(ctx, env, p, cfg)
+	if err != nil {
+		return nil, err
+	}
+
 	s := &Series{
 		Config:  cfg,
 		Metric:  p.Metric(),
@@ -83,6 +89,7 @@ func Open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, d
 		Spec:           p.Spec,
 		BaseSHA256:     fmt.Sprintf("%x", baseHash),
 		ExamplesSHA256: hashes.Examples,
+		IdentityFormat: recipe.IdentityFormat,
 	})
 	return s, err
 }

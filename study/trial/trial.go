@@ -125,7 +125,7 @@ func (s *Series) planOf(ctx context.Context, t Trial, fold int) (*carillon.Plan,
 		return nil, planError{error: err}
 	}
 
-	p, err := carillon.NewPlan(ctx, s.env, recipe)
+	p, err := s.planJob(ctx, recipe)
 	if _, isBad := errors.AsType[*carillon.InputError](err); isBad && ctx.Err() == nil {
 		return nil, planError{error: err}
 	}

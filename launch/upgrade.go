@@ -1,0 +1,123 @@
+package launch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"carillon/checkpoint"
+	"carillon/checkpoint/shards"
+	"carillon/job"
+	"carillon/job/recipe"
+	"carillon/objstore"
+	"carillon/run"
+)
+
+// A job that another version of Carillon has begun continues with its settings, its tokenized data and its identity. Only its spec
+// says so (job.Upgrade), and the next checkpoint stores that. Nothing in the store is rewritten.
+
+// savedSpec returns the spec with which this program continues from a checkpoint. dir is the run's directory, which may be empty.
+func savedSpec(m checkpoint.Manifest, dir string) (job.Spec, error) {
+	spec, err := recipe.DecodeSpec(m.Spec)
+	if err != nil {
+		return spec, err
+	}
+
+	saved := recipe.Saved{Identity: m.Identity, BaseHash: m.BaseHash, DataHash: m.DataHash, Step: m.Step}
+	if r, err := run.Open(dir); err == nil && r.Identity == m.Identity {
+		saved.Program = r.FirstProgram()
+	}
+	return recipe.Upgrade(spec, saved)
+}
+
+// submittedByOtherVersion returns the spec of the run in dir, if another version has submitted it and has not seen it end. The job may
+// wait in a cluster's queue, with the settings and the data of that version.
+func submittedByOtherVersion(dir string) (_ job.Spec, ok bool) {
+	r, err := run.Open(dir)
+	if err != nil || r.State != job.Running {
+		return job.Spec{}, false
+	}
+
+	spec, err := r.UpgradedSpec()
+	return spec, err == nil && spec.IsUpgraded()
+}
+
+// upgradeAt makes the job continue under this program from the checkpoint m, and tells the user if that changes the version.
+func (t *training) upgradeAt(m checkpoint.Manifest) error {
+	saved, err := savedSpec(m, t.run.Dir)
+	if err != nil {
+		return err
+	}
+	t.spec.Upgrades = saved.Upgrades
+
+	u, isUpgraded := saved.LastUpgrade()
+	if !isUpgraded {
+		return nil
+	}
+	if t.data == nil {
+		// This version may tokenize the files differently. identify then refuses them.
+		t.upgradedData = m.DataHash
+	}
+
+	hasStepsLeft := t.data == nil || !t.isLast(m)
+	if u.Step == m.Step && hasStepsLeft {
+		t.env.Note(u.String())
+	}
+	return nil
+}
+
+// upgradeAtStart prepares a job of another version that has no checkpoint. If its tokenized data is gone, it begins as a new job.
+func (t *training) upgradeAtStart(ctx context.Context) error {
+	u, isUpgraded := t.spec.LastUpgrade()
+	if !isUpgraded {
+		return nil
+	}
+
+	t.spec.Upgrades = nil
+	earlier, err := run.Open(t.run.Dir)
+	if err != nil || earlier.Identity != u.Identity {
+		return nil //nolint:nilerr // Without its record, nothing is known of the job's data.
+	}
+
+	t.data, err = t.findShard(ctx, earlier.DataSHA256)
+	if errors.Is(err, shards.ErrDamaged) || errors.Is(err, objstore.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+
+	u.Step = 0
+	t.spec.Upgrades = []job.Upgrade{u}
+	t.env.Note(u.String())
+	return nil
+}
+
+// checkUpgradedData returns an error if an upgraded job has lost its tokenized data, and this program has not made the same again.
+func (t *training) checkUpgradedData() error {
+	if t.upgradedData == "" || t.upgradedData == t.data.hash.String() {
+		return nil
+	}
+	return job.BadInput(fmt.Errorf("the job's tokenized dataset %.12s is lost, and its files give other tokens in this version of "+
+		"carillon: restore %s, or go on with the new tokens in a fork", t.upgradedData, t.run.Path(run.DataFile)))
+}
+
+// recordUpgrades adds those of a spec's upgrades to the run's lineage that are followed by a step.
+func (t *training) recordUpgrades(spec job.Spec) {
+	steps := t.spec.TotalSteps(t.data.train)
+	isAtEnd := func(u job.Upgrade) bool { return u.Step >= steps }
+
+	t.run.RecordUpgrades(slices.DeleteFunc(slices.Clone(spec.Upgrades), isAtEnd))
+}
+
+// hasUpgradedExamples reports whether the files of an upgraded job still have the examples that it trains on. Their tokens cannot tell,
+// because this program may tokenize differently.
+func (t *training) hasUpgradedExamples(ctx context.Context) bool {
+	if !t.spec.IsUpgraded() {
+		return false
+	}
+
+	hashes, err := t.plan.DataHashes(ctx, t.env)
+	return err == nil && hashes.Examples == t.run.ExamplesSHA256
+}
