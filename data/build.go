@@ -164,22 +164,25 @@ func (t *Tokenized) AddedTargets() map[int32]string {
 	return targets
 }
 
-// Write writes the rows to path as a shard, and returns its hash. If the cache has the shard, path becomes a hard link to it.
+// Write writes the rows to path as a shard, and returns its hash. If the cache has the shard, it is copied from there.
 func (t *Tokenized) Write(ctx context.Context, path string) (shard.Hash, error) {
 	// The nodes start next, and need the memory that tokenizing used.
 	defer debug.FreeOSMemory()
-
-	key := t.key("shard", t.watchedRows)
-	if t.cache().LinkTo(key, path) {
-		if summary, err := shard.Verify(path); err == nil {
-			return summary.Hash, nil
-		}
-	}
 
 	if err := diskspace.Check(filepath.Dir(path), t.Index.Size()); err != nil {
 		return shard.Hash{}, fmt.Errorf("tokenized data: %w", err)
 	}
 
+	write := func() (shard.Hash, error) { return t.writeShard(ctx, path) }
+	return cache.File(t.cache(), t.key("shard", t.watchedRows), path, write, verifiedHash)
+}
+
+func verifiedHash(path string) (shard.Hash, error) {
+	summary, err := shard.Verify(path)
+	return summary.Hash, err
+}
+
+func (t *Tokenized) writeShard(ctx context.Context, path string) (shard.Hash, error) {
 	hash, err := t.Index.Write(path, func(add func(shard.Example) error) error {
 		if err := t.EachRow(ctx, "writing the tokenized dataset", func(_ int, row Row) error { return add(row.Example) }); err != nil {
 			return err
@@ -195,8 +198,6 @@ func (t *Tokenized) Write(ctx context.Context, path string) (shard.Hash, error) 
 	if err != nil {
 		return hash, fmt.Errorf("tokenized data: %w", err)
 	}
-
-	t.cache().LinkFrom(key, path)
 	return hash, nil
 }
 

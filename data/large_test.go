@@ -159,6 +159,32 @@ func TestTheCacheGivesTheSameData(t *testing.T) {
 	}
 }
 
+// cp writes into the files that it replaces.
+func TestCopyingOverAShardChangesNoOther(t *testing.T) {
+	cacheAll(t)
+	layout := layoutsOfData[1]
+	m := modelFor(t, layout.name)
+
+	write := func(data string) (path string, hash shard.Hash) {
+		c, spec := planLayout(t, data, m)
+		path = filepath.Join(t.TempDir(), "data.shard")
+		return path, must(must(c.Tokenize(t.Context(), spec, m)).Write(t.Context(), path))
+	}
+
+	ours := file(t, layout.name, numberedLines(120, layout.line))
+	theirs, _ := write(file(t, layout.name, numberedLines(100, layout.line)))
+	first, want := write(ours)
+	second, _ := write(ours)
+	must(0, os.WriteFile(first, must(os.ReadFile(theirs)), 0o644))
+
+	third, hash := write(ours)
+	for _, path := range []string{second, third} {
+		if got := must(shard.Verify(path)).Hash; got != want || hash != want {
+			t.Errorf("%s has the hash %v, and Write has returned %v; want %v", path, got, hash, want)
+		}
+	}
+}
+
 // Tokens that are reused for another limit equal those that the limit gives directly.
 func TestALimitGivesTheSameRowsAfterAnother(t *testing.T) {
 	for _, layout := range layoutsOfData {

@@ -7,8 +7,8 @@
 //
 // # Failure
 //
-// An entry appears complete or not at all, and each of its items has a checksum. A damaged entry is removed: it is computed
-// again if opening it shows the damage, and otherwise reading it is an error that asks to repeat the command.
+// An entry appears complete or not at all. Its hash is checked before it is used, and a damaged entry is computed again. No entry
+// shares its bytes with a file outside the cache. The directory may be removed at any time: a Cache then keeps nothing more.
 package cache
 
 import (
@@ -17,8 +17,10 @@ import (
 	"crypto/sha256"
 	"encoding/gob"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"sync"
@@ -27,7 +29,6 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"carillon/internal/diskcache"
-	"carillon/internal/durable"
 )
 
 // LimitVariable is the environment variable that limits the size of the user's cache. Its value is a size such as 50GB, a
@@ -62,7 +63,7 @@ func OfUser() (*Cache, error) {
 
 // Open opens the cache in dir, with a size limit in bytes. Only the user can read it, because it holds the datasets' texts.
 func Open(dir string, limit int64) (*Cache, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := os.MkdirAll(dir, 0o700); err != nil && !isRemoved(err) {
 		return nil, fmt.Errorf("open the dataset cache: %w; set %s=0 to go without it", err, LimitVariable)
 	}
 
@@ -72,6 +73,9 @@ func Open(dir string, limit int64) (*Cache, error) {
 	}
 	return &Cache{dir: dir, limit: limit, program: program}, nil
 }
+
+// isRemoved reports whether a write has failed because the cache has been removed.
+func isRemoved(err error) bool { return errors.Is(err, fs.ErrNotExist) }
 
 // programHash identifies this program by its file, because builds from changed sources have the same version.
 var programHash = sync.OnceValues(func() (Key, error) {
@@ -173,27 +177,4 @@ func Value[T any](c *Cache, key Key, compute func() (T, error)) (value T, err er
 	box.Value = value
 	err = gob.NewDecoder(bytes.NewReader(item)).Decode(&box)
 	return box.Value, err
-}
-
-// LinkTo makes path a hard link to the file that is cached under key, and reports whether it could. The caller must check
-// the file's content.
-func (c *Cache) LinkTo(key Key, path string) bool {
-	if c == nil {
-		return false
-	}
-
-	diskcache.Touch(c.path(key))
-	return durable.Link(c.path(key), path) == nil
-}
-
-// LinkFrom caches the file at path, which must never change, without copying it. It does nothing if the file is on another
-// file system than the cache.
-func (c *Cache) LinkFrom(key Key, path string) {
-	if c == nil {
-		return
-	}
-
-	if err := durable.Link(path, c.path(key)); err == nil {
-		c.trim()
-	}
 }

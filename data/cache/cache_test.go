@@ -67,7 +67,7 @@ func TestAFailureCachesNothing(t *testing.T) {
 	}
 }
 
-// Whichever byte of an entry is wrong or missing, no wrong item is returned, and the next command computes the entry again.
+// Whichever byte of an entry is wrong or missing, the entry is computed again.
 func TestDamageIsNeverReturned(t *testing.T) {
 	c := open(t, 1<<30)
 	list, _ := listOf(t, c, "a", "one", "two")
@@ -85,20 +85,45 @@ func TestDamageIsNeverReturned(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			for attempt := range 2 {
-				list, _ := listOf(t, c, "a", "one", "two")
-				one, errOne := list.Item(0)
-				two, errTwo := list.Item(1)
-				list.Close()
+			list, written := listOf(t, c, "a", "one", "two")
+			one, errOne := list.Item(0)
+			two, errTwo := list.Item(1)
+			list.Close()
 
-				err := errors.Join(errOne, errTwo)
-				asksToRepeat := err != nil && attempt == 0 && strings.Contains(err.Error(), "run the command again")
-				if !asksToRepeat && (err != nil || string(one)+string(two) != "onetwo") {
-					t.Fatalf("byte %d, attempt %d: %q, %q, %v", at, attempt, one, two, err)
-				}
+			if err := errors.Join(errOne, errTwo); err != nil || !written || string(one)+string(two) != "onetwo" {
+				t.Fatalf("byte %d: written %v, %q, %q, %v", at, written, one, two, err)
 			}
 		}
 	}
+}
+
+func TestDamageToAnOpenListIsAnError(t *testing.T) {
+	list, _ := listOf(t, open(t, 1<<30), "a", "one")
+	defer list.Close()
+
+	if err := os.WriteFile(list.path, []byte("two and more"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if item, err := list.Item(0); err == nil || !strings.Contains(err.Error(), "run the command again") {
+		t.Errorf("got %q, %v", item, err)
+	}
+}
+
+func TestTheCacheMayBeRemovedAtAnyTime(t *testing.T) {
+	c := open(t, 1<<30)
+
+	during, err := c.List(KeyOf("during"), func(w *Writer) error { return errors.Join(w.Append([]byte("x")), os.RemoveAll(c.dir)) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	after, _ := listOf(t, c, "after", "x")
+
+	for _, list := range []*List{during, after} {
+		if item, err := list.Item(0); err != nil || string(item) != "x" {
+			t.Errorf("got %q, %v", item, err)
+		}
+	}
+	fileOf(t, c, "x")
 }
 
 func TestTheLimitSparesOpenEntries(t *testing.T) {

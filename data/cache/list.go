@@ -11,6 +11,8 @@ import (
 	"io"
 	"os"
 
+	"github.com/zeebo/xxh3"
+
 	"carillon/internal/diskcache"
 	"carillon/internal/durable"
 )
@@ -19,12 +21,13 @@ import (
 //
 //	item    its bytes, and their CRC-32C as a uint32
 //	table   for each item, the uint64 offset at which it ends; then the SHA-256 of all items
-//	footer  the uint64 offset of the table
+//	footer  the uint64 offset of the table; then the XXH3 of all bytes before it, as a uint64
 //
 // Numbers are little-endian. Only the program that has written a list ever reads it, so the format has no version.
 const (
 	checksumSize = 4
 	offsetSize   = 8
+	fileHashSize = 8
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -83,6 +86,9 @@ func writeTemporary(write func(*Writer) error) (*List, error) {
 
 func (c *Cache) writeList(path string, write func(*Writer) error) (_ *List, err error) {
 	file, err := os.CreateTemp(c.dir, partialPrefix)
+	if isRemoved(err) {
+		return writeTemporary(write)
+	}
 	if err != nil {
 		return nil, explainWrite(err, c.dir)
 	}
@@ -99,7 +105,9 @@ func (c *Cache) writeList(path string, write func(*Writer) error) (_ *List, err 
 	if err != nil {
 		return nil, err
 	}
-	if err := durable.Rename(file.Name(), path); err != nil {
+
+	// The open file stays readable if the cache has been removed.
+	if err := durable.Rename(file.Name(), path); err != nil && !isRemoved(err) {
 		return nil, explainWrite(err, c.dir)
 	}
 
@@ -132,7 +140,8 @@ func (w *Writer) Append(item []byte) error {
 
 // fill writes a whole list to out, and returns it without its file.
 func fill(out io.Writer, write func(*Writer) error) (*List, error) {
-	w := &Writer{out: bufio.NewWriterSize(out, 64<<10), sum: sha256.New()}
+	fileHash := xxh3.New()
+	w := &Writer{out: bufio.NewWriterSize(io.MultiWriter(out, fileHash), 64<<10), sum: sha256.New()}
 	if err := write(w); err != nil {
 		return nil, err
 	}
@@ -149,7 +158,12 @@ func fill(out io.Writer, write func(*Writer) error) (*List, error) {
 	}
 
 	_, _ = w.out.Write(footer) // Flush returns the error.
-	return list, w.out.Flush()
+	if err := w.out.Flush(); err != nil {
+		return nil, err
+	}
+
+	_, err := out.Write(fileHash.Sum(nil))
+	return list, err
 }
 
 func openList(path string) (*List, error) {
@@ -166,13 +180,35 @@ func openList(path string) (*List, error) {
 	}
 
 	list := &List{file: file, path: path}
-	if err := list.readTable(info.Size()); err != nil {
+	size := info.Size() - fileHashSize
+	if err := list.verify(size); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	if err := list.readTable(size); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
 	return list, nil
 }
 
-// readTable reads the table of contents of a file with size bytes.
+// verify compares the first size bytes of the file with the hash that follows them. The checksums of the items would show damage only
+// when it is too late to compute the list again.
+func (l *List) verify(size int64) error {
+	var want [fileHashSize]byte
+	if _, err := l.file.ReadAt(want[:], size); err != nil {
+		return err
+	}
+
+	got := xxh3.New()
+	if _, err := io.Copy(got, io.NewSectionReader(l.file, 0, size)); err != nil {
+		return err
+	}
+	if [fileHashSize]byte(got.Sum(nil)) != want {
+		return l.damaged()
+	}
+	return nil
+}
+
+// readTable reads the table of contents of a file whose hash follows after size bytes.
 func (l *List) readTable(size int64) error {
 	var footer [offsetSize]byte
 	if _, err := l.file.ReadAt(footer[:], size-offsetSize); err != nil {

@@ -48,10 +48,14 @@ func (t *TempFile) moveToDisk() error {
 	}
 
 	file, err := os.CreateTemp(dir, "dataset-")
+	if isRemoved(err) {
+		dir = os.TempDir()
+		file, err = os.CreateTemp(dir, "dataset-")
+	}
 	if err != nil {
 		return explainWrite(err, dir)
 	}
-	if err := os.Remove(file.Name()); err != nil {
+	if err := os.Remove(file.Name()); err != nil && !isRemoved(err) {
 		return errors.Join(err, file.Close())
 	}
 
