@@ -11,7 +11,9 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/export"
+	"carillon/internal/hub"
 	"carillon/job"
+	"carillon/model/vocabulary"
 	"carillon/predict"
 	"carillon/run"
 	"carillon/run/report"
@@ -63,6 +65,8 @@ func (x *exporter) writeCheckpoint(ctx context.Context) (_ ExportResult, spec jo
 		if x.Base, err = x.locateBase(ctx, "", spec.AddedTokens); err != nil {
 			return ExportResult{}, spec, err
 		}
+	} else if err := x.checkCachedBase(ctx, spec); err != nil {
+		return ExportResult{}, spec, err
 	}
 
 	wanted := export.Job{ID: m.Job, Identity: m.Identity, State: x.chosenState(m.Step, spec),
@@ -124,4 +128,18 @@ func (x exporter) keepThreshold(sha256 string, spec job.Spec) error {
 		x.warn("this export has the threshold %g; a better one is chosen when the job is resumed to its end", job.DefaultThreshold)
 	}
 	return nil
+}
+
+// checkCachedBase verifies the base model if the checkpoint names a converted or extended copy. A damaged copy is made again.
+func (x exporter) checkCachedBase(ctx context.Context, spec job.Spec) error {
+	source := hub.SourceOf(spec.BaseModel)
+	if source == spec.BaseModel {
+		return nil
+	}
+
+	// An intact copy is enough, so it is no error if its source is gone.
+	if x.env.Locate(ctx, &source) == nil {
+		_, _ = vocabulary.Extend(ctx, source, spec.AddedTokens)
+	}
+	return hub.CheckCopy(spec.BaseModel)
 }

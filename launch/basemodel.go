@@ -27,6 +27,10 @@ var errImport = errors.New("the cluster cannot fetch the base model")
 // putModel gets the base model into the store, and returns the hash under which it is there. The cluster fetches weights from the Hub
 // itself if it can. All else is uploaded from this machine.
 func (t *training) putModel(ctx context.Context, cluster importer) (hash string, err error) {
+	if err := hub.Restore(ctx, t.spec.BaseModel); err != nil {
+		return "", err
+	}
+
 	names, err := model.Files(t.spec.BaseModel, model.SettingsOf(t.spec).Options())
 	if err != nil {
 		return "", err

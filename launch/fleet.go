@@ -15,6 +15,7 @@ import (
 	"carillon/cluster/api"
 	"carillon/cluster/node"
 	"carillon/cluster/pki"
+	"carillon/internal/hub"
 	"carillon/internal/subprocess"
 	"carillon/run"
 )
@@ -87,6 +88,10 @@ func (f *fleet) startCoordinator(i int) (*process, error) {
 }
 
 func (f *fleet) startNode(name string) (*process, error) {
+	if err := hub.Restore(context.Background(), f.t.spec.BaseModel); err != nil {
+		return nil, err
+	}
+
 	cfg := node.Config{
 		Job:           f.t.run.Job,
 		Name:          name,

@@ -28,6 +28,7 @@ import (
 	"carillon/cluster/history"
 	"carillon/eval"
 	"carillon/internal/filesystem"
+	"carillon/internal/hub"
 	"carillon/internal/mlflow"
 	"carillon/job"
 	"carillon/job/recipe"
@@ -212,6 +213,10 @@ func newTraining(ctx context.Context, env run.Env, p *plan.Plan, o Options) (*tr
 // hashBase returns the hash of the plan's base model. It tells the user if that takes long, and stops waiting when ctx ends.
 func hashBase(ctx context.Context, env run.Env, p *plan.Plan) ([32]byte, error) {
 	const patience = 10 * time.Second
+
+	if err := hub.Restore(ctx, p.Spec.BaseModel); err != nil {
+		return [32]byte{}, err
+	}
 
 	done := make(chan struct{})
 	go func() {

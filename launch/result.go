@@ -9,6 +9,7 @@ import (
 	"carillon/allreduce"
 	"carillon/checkpoint"
 	"carillon/export"
+	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/run"
@@ -37,6 +38,10 @@ func (mon *monitor) export(ctx context.Context) error {
 			return errors.New(why)
 		}
 		return nil
+	}
+
+	if err := hub.Restore(afterStop(ctx), mon.spec.BaseModel); err != nil {
+		return err
 	}
 
 	name := run.ExportDir(mon.spec)

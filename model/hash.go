@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/internal/filesystem"
+	"carillon/internal/hub"
 	"carillon/internal/safetensors"
 	"carillon/model/sentence"
 )
@@ -74,7 +74,7 @@ func HashDir(dir string, opts Options) (sum [sha256.Size]byte, err error) {
 
 // hashOf returns the SHA-256 of a file in hex. An excerpt knows that of the file that it stands for.
 func hashOf(path string) (string, error) {
-	sum, err := filesystem.HashFile(path, sha256.New())
+	sum, err := hub.HashFile(path)
 	if !errors.Is(err, fs.ErrNotExist) {
 		return sum, err
 	}

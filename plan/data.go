@@ -10,6 +10,7 @@ import (
 	"carillon/data"
 	"carillon/data/schema"
 	"carillon/export"
+	"carillon/internal/hub"
 	"carillon/internal/tokenizer"
 	"carillon/job"
 	"carillon/job/recipe"
@@ -242,6 +243,11 @@ func (p *Plan) describeRows(ctx context.Context, _ run.Env) (err error) {
 }
 
 func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
+	// Reading and tokenizing may each take long, and the cache may be removed meanwhile.
+	if err := hub.Restore(ctx, p.Spec.BaseModel); err != nil {
+		return err
+	}
+
 	tok, err := model.OpenTokenizerFor(p.Spec.BaseModel, p.Base.Config)
 	if err != nil {
 		return err
@@ -254,6 +260,9 @@ func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 
 	p.tokenized, err = p.corpus.Tokenize(ctx, p.Spec, m)
 	if err != nil {
+		return err
+	}
+	if err := hub.Restore(ctx, p.Spec.BaseModel); err != nil {
 		return err
 	}
 

@@ -49,7 +49,9 @@ func (c Client) withSafetensors(ctx context.Context, dir string) (string, error)
 		return dir, nil
 	}
 
-	converted, isNew, err := derive(ctx, convertedDir, "", dir, files, func(tmp string) error { return c.convertAll(ctx, tmp, dir, files) })
+	converted, isNew, err := derive(ctx, convertedDir, "", dir, files, func(ctx context.Context, tmp string) error {
+		return c.convertAll(ctx, tmp, dir, files)
+	})
 	if isNew {
 		fmt.Fprintf(c.Progress, "converted the %s of %s to safetensors, in %s\n", torchFile, Portable(dir), converted)
 	}

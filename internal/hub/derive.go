@@ -3,7 +3,10 @@ package hub
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
+	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -24,16 +27,21 @@ const (
 	extendedDir  = "extended"  // with new tokens
 
 	sourceSuffix = ".source" // The file with this suffix, beside a derived model, has the path of its source.
+	sumsSuffix   = ".sums"   // The file with this suffix has its fileSums.
 )
 
-// Extend returns the directory of a model that is derived from the files in dir. If the cache lacks it, write fills an empty
-// directory. change identifies what write does.
-func Extend(ctx context.Context, dir string, files []string, change string, write func(dir string) error) (string, error) {
+// A Deriver fills an empty directory with a derived model. The same source must always give the same files. The function is kept until
+// the process ends, for Restore, so it should hold little memory.
+type Deriver func(ctx context.Context, dir string) error
+
+// Extend returns the directory of a model that is derived from the files in dir. It calls write unless the cache has an intact copy.
+// change identifies what write does.
+func Extend(ctx context.Context, dir string, files []string, change string, write Deriver) (string, error) {
 	extended, _, err := derive(ctx, extendedDir, change, dir, files, write)
 	return extended, err
 }
 
-func derive(ctx context.Context, kind, change, dir string, files []string, write func(string) error) (_ string, isNew bool, _ error) {
+func derive(ctx context.Context, kind, change, dir string, files []string, write Deriver) (_ string, isNew bool, _ error) {
 	source, err := filepath.Abs(dir)
 	if err != nil {
 		return "", false, err
@@ -42,26 +50,76 @@ func derive(ctx context.Context, kind, change, dir string, files []string, write
 	if err != nil {
 		return "", false, err
 	}
-	if err := os.MkdirAll(filepath.Dir(derived), 0o755); err != nil {
+
+	d := derivation{dir: derived, source: source, write: write}
+	sums, isNew, err := d.ensure(ctx)
+	if err != nil {
 		return "", false, err
 	}
 
-	lock := flock.New(derived + ".lock")
+	remember(derived, source, func(ctx context.Context) error {
+		again, _, err := d.ensure(ctx)
+		if err == nil && !maps.Equal(again, sums) {
+			return fmt.Errorf("the files in %s have changed since the command began", source)
+		}
+		return err
+	})
+	return derived, isNew, nil
+}
+
+// derivation makes the derived model in dir.
+type derivation struct {
+	dir    string
+	source string
+	write  Deriver
+}
+
+// ensure writes the model unless it is intact. It starts again if the cache is removed meanwhile.
+func (d derivation) ensure(ctx context.Context) (sums fileSums, isNew bool, err error) {
+	const attempts = 3
+
+	for range attempts {
+		sums, isNew, err = d.ensureOnce(ctx)
+		if !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+	}
+	return sums, isNew, err
+}
+
+func (d derivation) ensureOnce(ctx context.Context) (sums fileSums, isNew bool, err error) {
+	if err := Restore(ctx, d.source); err != nil {
+		return nil, false, err
+	}
+	if err := os.MkdirAll(filepath.Dir(d.dir), 0o755); err != nil {
+		return nil, false, err
+	}
+
+	lock := flock.New(d.dir + ".lock")
 	defer lock.Close()
 	if _, err := lock.TryLockContext(ctx, 100*time.Millisecond); err != nil && !filesystem.LacksLocks(err) {
-		return "", false, err
-	}
-	if _, err := os.Stat(derived); err == nil {
-		return derived, false, nil
+		return nil, false, err
 	}
 
-	if err := durable.WriteFile(derived+sourceSuffix, []byte(source), 0o644); err != nil {
-		return "", false, err
+	if recorded, _ := bounded.ReadFile(d.dir+sourceSuffix, bounded.Config); string(recorded) != d.source {
+		if err := durable.WriteFile(d.dir+sourceSuffix, []byte(d.source), 0o644); err != nil {
+			return nil, false, err
+		}
 	}
-	if err := durable.ReplaceDir(derived, write); err != nil {
-		return "", false, err
+	if sums, err := verifySums(d.dir); err == nil {
+		return sums, false, nil
 	}
-	return derived, true, nil
+
+	err = durable.ReplaceDir(d.dir, func(tmp string) (err error) {
+		if err := d.write(ctx, tmp); err != nil {
+			return err
+		}
+		if sums, err = sumsOf(tmp); err != nil {
+			return err
+		}
+		return durable.WriteJSON(d.dir+sumsSuffix, sums, 0o644)
+	})
+	return sums, true, err
 }
 
 // derivedPath returns a path in the cache that changes with any of the source's files.
@@ -97,6 +155,10 @@ func Unextended(dir string) string { return sourceOf(extendedDir, dir) }
 func sourceOf(kind, dir string) string {
 	if filepath.Base(filepath.Dir(dir)) != kind {
 		return dir
+	}
+
+	if m, ok := remembered(dir); ok {
+		return m.source
 	}
 
 	source, err := bounded.ReadFile(dir+sourceSuffix, bounded.Config)

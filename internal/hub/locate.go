@@ -26,6 +26,9 @@ func (c Client) Locate(ctx context.Context, name string) (dir string, err error)
 	if isOutline(name) {
 		name = Portable(name)
 	}
+	if err := c.checkDerived(ctx, name); err != nil {
+		return "", err
+	}
 
 	info, err := os.Stat(name)
 	if err == nil {

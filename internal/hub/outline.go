@@ -1,6 +1,7 @@
 package hub
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -71,12 +72,15 @@ func (s *Snapshot) outline(ctx context.Context) (string, error) {
 
 	dir := filepath.Join(root, outlinesDir, filepath.Base(s.client.repoDir(s.repo)), "snapshots", s.commit)
 	for _, f := range small {
-		if path := filepath.Join(dir, filepath.FromSlash(f.Path)); !exists(path) {
-			if err := copyFile(path, s.path(f)); err != nil {
-				return "", err
-			}
+		if err := copyFile(filepath.Join(dir, filepath.FromSlash(f.Path)), s.path(f)); err != nil {
+			return "", err
 		}
 	}
+
+	remember(dir, s.Dir, func(ctx context.Context) error {
+		_, err := s.outline(ctx)
+		return err
+	})
 
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(parallelRequests)
@@ -86,21 +90,26 @@ func (s *Snapshot) outline(ctx context.Context) (string, error) {
 	return dir, g.Wait()
 }
 
+// copyFile writes nothing if the two files are equal.
 func copyFile(to, from string) error {
 	content, err := os.ReadFile(from)
 	if err != nil {
 		return err
 	}
+	if old, err := os.ReadFile(to); err == nil && bytes.Equal(old, content) {
+		return nil
+	}
+
 	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 		return err
 	}
 	return durable.WriteFile(to, content, 0o644)
 }
 
-// fetchHeader writes the excerpt of a file into an outline, unless that has a readable one.
+// fetchHeader writes the excerpt of a file into an outline, unless that has an intact one.
 func (c Client) fetchHeader(ctx context.Context, f WeightFile, dir string) (err error) {
 	path := filepath.Join(dir, f.Name)
-	if e, err := safetensors.ReadExcerpt(path); err == nil && e.SHA256 == f.SHA256 {
+	if e, err := safetensors.ReadExcerpt(path); err == nil && e.SHA256 == f.SHA256 && e.IsIntact() {
 		return nil
 	}
 

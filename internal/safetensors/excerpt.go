@@ -1,7 +1,9 @@
 package safetensors
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -20,6 +22,21 @@ type Excerpt struct {
 	Size   int64  `json:"size"`   // of the whole file, in bytes
 	SHA256 string `json:"sha256"` // of the whole file, in hex
 	Parts  []Part `json:"parts"`  // the first one is the header, with the 8 bytes of its length
+
+	Checksum string `json:"checksum"` // of the other fields; Write sets it
+}
+
+// IsIntact reports whether the excerpt is as it was written.
+func (e Excerpt) IsIntact() bool { return e.Checksum == e.checksum() }
+
+func (e Excerpt) checksum() string {
+	h := sha256.New()
+	fmt.Fprintln(h, e.Size, e.SHA256)
+	for _, p := range e.Parts {
+		fmt.Fprintln(h, p.Offset, len(p.Data))
+		h.Write(p.Data)
+	}
+	return hex.EncodeToString(h.Sum(nil))
 }
 
 // Part is a range of a file's bytes.
@@ -46,6 +63,7 @@ func (e Excerpt) Write(path string) error {
 		return err
 	}
 
+	e.Checksum = e.checksum()
 	text, err := json.Marshal(e)
 	if err != nil {
 		return err

@@ -66,8 +66,14 @@ func extend(ctx context.Context, dir string, v job.AddedTokens) (string, error) 
 		return "", err
 	}
 
-	e := extension{source: dir, files: files, traits: traits, tok: tok, tokens: tokens}
-	return hub.Extend(ctx, dir, files, string(job.Canonical(tokens)), e.write)
+	return hub.Extend(ctx, dir, files, string(job.Canonical(tokens)), func(_ context.Context, out string) error {
+		// This function is kept until the process ends, so it does not hold on to a tokenizer.
+		tok, err := model.OpenTokenizer(dir)
+		if err != nil {
+			return err
+		}
+		return extension{source: dir, files: files, traits: traits, tok: tok, tokens: tokens}.write(out)
+	})
 }
 
 // tokensOf lists the tokens in the order in which Axolotl adds them.
