@@ -9,7 +9,7 @@ help: ## list the targets
 test: ## run the tests; LONG=1 adds the slow ones, and RACE=1 the race detector
 	$(if $(LONG),CARILLON_LONG_TESTS=1) go test -timeout=60m ./...
 
-lint: ## run gofmt, go vet and the linters of .golangci.yml
+lint: ## run gofmt, go vet, the linters of .golangci.yml, and those for new Python, shell, C and C++ files
 	.ci/lint
 
 vulncheck: ## look for known vulnerabilities in the code that the program calls (needs Go's online database)

@@ -21,6 +21,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          fetch-depth: 0 # The linters find the new files in the history.
 
       - uses: actions/setup-go@v6
         with:
