@@ -134,7 +134,7 @@ func HashFile(path string) (string, error) {
 
 	// Other programs and users share that cache, and the change may be somebody's work, so the file is not replaced.
 	if want := filepath.Base(path); isLargeBlob(path) && sum != want {
-		return "", fmt.Errorf("%s has changed since it was downloaded (its SHA-256 is %.12s); remove it, and it is fetched again", path, sum)
+		return "", fmt.Errorf("%s has changed since it was downloaded (its SHA-256 is %.12s); remove it to fetch it again", path, sum)
 	}
 	return sum, nil
 }
