@@ -67,7 +67,11 @@ func mergeMetrics(lines map[uint64]train.Metrics, answers [][]byte, afterStep ui
 			if err := json.Unmarshal([]byte(line), &m); err != nil {
 				return 0, fmt.Errorf("metrics: %w", err)
 			}
-			lines[m.Step] = m
+
+			// A step that was lost and repeated may have other results, as after an upgrade. The later roster has the valid ones.
+			if !m.Roster.Less(lines[m.Step].Roster) {
+				lines[m.Step] = m
+			}
 			last = m.Step
 		}
 
