@@ -240,6 +240,7 @@ func (mon *monitor) update(s api.Status) {
 		}
 	}
 
+	mon.noteUpgrade(s)
 	mon.noteCannotSave(s)
 	mon.tellOnce(s.Advice)
 	mon.noteWaiting(s)
@@ -254,6 +255,20 @@ func (mon *monitor) update(s api.Status) {
 
 	mon.status = s
 	mon.env.Emit(mon.statusEvent(s))
+}
+
+// noteUpgrade tells the user of an upgrade that a cluster has made by itself.
+func (mon *monitor) noteUpgrade(s api.Status) {
+	if len(s.Upgrades) == 0 {
+		return
+	}
+
+	u := s.Upgrades[len(s.Upgrades)-1]
+	hasSubmitted := !mon.attached && !mon.waitsForLeader
+	isKnown := hasSubmitted && (u.Step == mon.resumedStep || !mon.inCluster) // It was told when the job was resumed.
+	if !isKnown {
+		mon.tellOnce(u.String())
+	}
 }
 
 // repairTime is how long a job may need to save again, after attaching has handed it fresh credentials.

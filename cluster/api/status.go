@@ -37,6 +37,9 @@ type Status struct {
 	RunTime      float64               `json:"run_seconds"`
 	OutOfTime    bool                  `json:"out_of_time,omitempty"` // whether the job's time limit has passed
 
+	// Upgrades are the steps after which another version of Carillon has continued the job, the earliest first.
+	Upgrades []job.Upgrade `json:"upgrades,omitempty"`
+
 	// MetricsError says why steps are missing from the metrics file. Errors contains the same text.
 	MetricsError string      `json:"metrics_error,omitempty"`
 	End          *ledger.End `json:"end,omitempty"`

@@ -63,6 +63,8 @@ type leaderMemory struct {
 	waits     waits
 	machines  machineHistory
 
+	// needsUpgrade is true if another version has submitted the job. Its nodes get no orders until the ledger has the upgrade.
+	needsUpgrade bool
 	// hasLostHead is true if the job's HEAD belongs to a different run. The job then fails without a rollback.
 	hasLostHead bool
 	// fault says why the job must end. It is nil if the job can continue.

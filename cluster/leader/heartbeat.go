@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -71,7 +72,7 @@ func (l *Leader) Heartbeat(hb wire.NodeHeartbeat) (reply wire.NodeReply) {
 	}
 
 	s := l.term.stateOf(j)
-	if !s.isActive {
+	if !s.isActive || s.memory.needsUpgrade {
 		return reply
 	}
 
@@ -185,6 +186,7 @@ func (l *Leader) fillOrders(v *view, s *jobState, hb wire.NodeHeartbeat, reply *
 
 	if !hb.Ready {
 		reply.Job = newJobInfo(j)
+		reply.Job.Store = cmp.Or(l.cfg.StoreAddr, reply.Job.Store) // The store may have moved since the job was submitted.
 		reply.Job.Fingerprint = j.Fingerprint.Hash
 		reply.Job.LeftOut, _ = v.leftOut(hb.Name)
 	}

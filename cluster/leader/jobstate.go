@@ -118,6 +118,7 @@ func (l *Leader) activate(ctx context.Context, s *jobState, j *ledger.Job) {
 	s.isActive = true
 	s.memory.jobSince = now
 	s.memory.lastSave = now
+	s.memory.needsUpgrade = isOfOtherVersion(j)
 	l.nodes.expectMembers(now, j)
 
 	ctx, s.cancel = context.WithCancel(ctx)

@@ -93,6 +93,7 @@ func (l *Leader) Submit(u User, info wire.JobInfo) error {
 		Store:    info.Store,
 		Model:    info.Model,
 		Drills:   info.Drills,
+		Upgrades: hasEnded && len(info.Spec) > 0 && isOfOtherVersion(existing),
 
 		DeviceSettings: info.DeviceSettings,
 		Scheduling:     info.Scheduling,

@@ -69,6 +69,7 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) api.Status {
 	s.Mixed = j.Mixed
 	if spec, err := l.specs.get(j); err == nil { // The job's end reports the error.
 		s.Advice = roster.Advice(spec.Lanes, j.Roster.Members)
+		s.Upgrades = slices.DeleteFunc(slices.Clone(spec.Upgrades), func(u job.Upgrade) bool { return u.Step >= j.Info.Steps })
 	}
 
 	s.Record = state.records.last

@@ -37,6 +37,9 @@ func (w storeWorker) run(ctx context.Context) {
 
 	for {
 		err := w.sync(ctx)
+		if err == nil {
+			err = w.upgrade(ctx)
+		}
 		if ctx.Err() != nil {
 			return
 		}

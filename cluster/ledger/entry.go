@@ -16,7 +16,7 @@ import (
 
 // Version is the version of entries and of the state's snapshots. Increment it with every change to either, or to Apply: all
 // coordinators must derive the same state from the same log, so they refuse a later version. earlier.go converts the earlier ones.
-const Version = 8
+const Version = 9
 
 // Entry is one change that the coordinators agreed on. Exactly one of the pointers is
 // set.
@@ -46,6 +46,7 @@ type Entry struct {
 
 	Submit      *Submit          `json:"submit,omitempty"`
 	Update      *Update          `json:"update,omitempty"`
+	Upgrade     *Upgrade         `json:"upgrade,omitempty"`
 	Claim       *Claim           `json:"claim,omitempty"`
 	Fingerprint *Fingerprint     `json:"fingerprint,omitempty"`
 	Mix         *Mix             `json:"mix,omitempty"`
@@ -87,6 +88,9 @@ type Submit struct {
 	Drills   []job.Drill     `json:"drills,omitempty"`
 	ID       string          `json:"ledger,omitempty"`    // the random id of this submission, which becomes Job.Submission
 	NewSteps bool            `json:"new_steps,omitempty"` // whether reopening an ended job also changes its length to Steps
+
+	// Upgrades says that Spec hands the job to another version of Carillon, as an Upgrade does.
+	Upgrades bool `json:"upgrades,omitempty"`
 
 	// DeviceSettings are those of the run that the job resumes or reproduces.
 	DeviceSettings *job.DeviceSettings `json:"device_settings,omitempty"`

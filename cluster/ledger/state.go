@@ -262,6 +262,8 @@ func (j *Job) apply(e Entry) error {
 		} else {
 			j.update(*e.Update)
 		}
+	case e.Upgrade != nil:
+		return j.upgrade(*e.Upgrade)
 	case e.Claim != nil:
 		return j.claim(*e.Claim)
 	case e.Fingerprint != nil:
@@ -346,6 +348,9 @@ func (j *Job) submit(e Entry) error {
 		return fmt.Errorf("it has %d steps, not %d: %w", old.Steps, s.Steps, ErrVoid)
 	}
 
+	if s.Upgrades {
+		j.forgetFingerprint()
+	}
 	if len(s.Spec) > 0 {
 		j.Info.Spec = s.Spec
 	}

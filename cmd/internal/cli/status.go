@@ -117,6 +117,9 @@ func printStatus(w io.Writer, s jobStatus) {
 	}
 
 	printErrors(w, s)
+	for _, u := range s.Upgrades {
+		fmt.Fprintf(w, "upgrade\t%v\n", u)
+	}
 	if s.Mixed {
 		fmt.Fprintf(w, "warning\t%s\n", report.NotReproducible)
 	}

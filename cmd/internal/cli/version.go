@@ -8,8 +8,10 @@ import (
 
 	"carillon/backend"
 	"carillon/checkpoint"
+	"carillon/cluster/ledger"
 	"carillon/cluster/wire"
 	"carillon/internal/version"
+	"carillon/job/recipe"
 	steps "carillon/train" // train is a verb here
 )
 
@@ -25,9 +27,10 @@ func versionText() string {
 		xla = "with XLA"
 	}
 
-	return fmt.Sprintf("carillon %s\nrevision %s\n%s %s/%s, %s\nformats: checkpoint %d, messages %d, training protocol %d\n",
+	return fmt.Sprintf("carillon %s\nrevision %s\n%s %s/%s, %s\n"+
+		"formats: checkpoint %d, messages %d, training protocol %d, ledger %d, jobs %d\n",
 		version.Program(), revision(info), cmp.Or(info.GoVersion, "go (unknown)"), runtime.GOOS, runtime.GOARCH, xla,
-		checkpoint.Version, wire.Version, steps.Protocol)
+		checkpoint.Version, wire.Version, steps.Protocol, ledger.Version, recipe.IdentityFormat)
 }
 
 // revision returns the commit that the program was built from.
