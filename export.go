@@ -14,6 +14,7 @@ import (
 	"carillon/export"
 	"carillon/export/gguf"
 	"carillon/export/inspect"
+	"carillon/internal/durable"
 	"carillon/job"
 	"carillon/model/vocabulary"
 	"carillon/predict"
@@ -49,7 +50,8 @@ type ExportOptions struct {
 	Scale *float64
 	// Unquantized merges into the base model's own weights, even if the adapter was trained on quantized ones.
 	Unquantized bool
-	// NoReference skips verify.json, which `carillon verify` needs. The export then need not load the model.
+	// NoReference leaves the probes out of verify.json, so that `carillon verify` checks only the files. The export then need
+	// not load the model.
 	NoReference bool
 
 	StoredJob
@@ -115,7 +117,7 @@ var meansGGUF = regexp.MustCompile(`(?i)^i?q\d|llama|gguf|ggml`)
 // Export writes a model in the format [Native], [Merged] or [GGUF]. name is anything that [Open] accepts, or ""
 // if the options name a checkpoint store. A run that has no result yet is exported from its checkpoint.
 //
-// Export overwrites an earlier export, but no other directory.
+// Export replaces an earlier export, unless a file in its directory has been added or changed since.
 func Export(ctx context.Context, env Env, name string, o ExportOptions) (ExportResult, error) {
 	if err := o.Check(); err != nil {
 		return ExportResult{}, job.BadInput(err)
@@ -222,17 +224,13 @@ func isSameDir(a, b string) bool {
 // mergeCheckpoint writes the checkpoint to a temporary directory, and merges that.
 func (x exporter) mergeCheckpoint(ctx context.Context) (ExportResult, error) {
 	// Work next to the output, because the system's temporary directory may be too small.
-	parent := filepath.Dir(filepath.Clean(x.Out))
-	if err := os.MkdirAll(parent, 0o755); err != nil {
-		return ExportResult{}, err
-	}
-
-	temporary, err := os.MkdirTemp(parent, ".checkpoint-")
+	scratch, err := durable.NewScratch(x.Out)
 	if err != nil {
 		return ExportResult{}, err
 	}
-	defer os.RemoveAll(temporary)
+	defer func() { _ = scratch.Remove() }() // If this fails, the next export removes it.
 
+	temporary := scratch.Path("checkpoint")
 	native := x
 	native.Out = temporary
 	saved, spec, err := native.writeCheckpoint(ctx)
@@ -379,7 +377,7 @@ func (x exporter) locateBase(ctx context.Context, recordedBase string, added job
 	return vocabulary.Extend(ctx, base, added)
 }
 
-// writeReference writes the export's verify.json, unless NoReference is set.
+// writeReference adds the probes to the export's verify.json, unless NoReference is set.
 func (x exporter) writeReference(ctx context.Context, base string, probes predict.Probes) error {
 	if x.NoReference {
 		return nil

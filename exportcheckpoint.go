@@ -11,6 +11,7 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/export"
+	"carillon/internal/exportdir"
 	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/model/vocabulary"
@@ -121,7 +122,10 @@ func (x exporter) chosenState(newestStep uint64, spec job.Spec) string {
 // keepThreshold copies the run's decision threshold into the export, if it was tuned for the same weights.
 func (x exporter) keepThreshold(sha256 string, spec job.Spec) error {
 	if r := x.run; r != nil && r.AdapterSHA256 == sha256 && r.Threshold > 0 {
-		return export.WriteThreshold(x.Out, r.Threshold)
+		if err := export.WriteThreshold(x.Out, r.Threshold); err != nil {
+			return err
+		}
+		return exportdir.Record(x.Out)
 	}
 
 	if spec.ChoosesThreshold() && spec.TaskType.HasLabelLists() {

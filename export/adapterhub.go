@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"carillon/families"
+	"carillon/internal/exportdir"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/methods"
@@ -169,7 +170,7 @@ func writeHub(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum stri
 		return "", err
 	}
 
-	err = publish(dir, checkEarlierAdapter, func(tmp string) error {
+	err = exportdir.Write(dir, exportdir.Adapter, func(tmp string) error {
 		if sum, err = writeWeights(filepath.Join(tmp, hubWeightsFile), bottlenecks); err != nil {
 			return err
 		}

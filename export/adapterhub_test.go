@@ -94,7 +94,7 @@ func checkHub(t *testing.T, ours, theirs string) {
 		}
 	}
 
-	if got := testtool.NamesIn(t, ours); len(got) != 2*len(files) {
+	if got := testtool.NamesIn(t, ours); len(got) != 2*len(files)+1 { // The last is verify.json.
 		t.Errorf("files %q", got)
 	}
 }

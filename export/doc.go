@@ -15,6 +15,6 @@
 // LoadInitWeights turns the adapter into the initial weights of a job with init_from.
 //
 // An export fails, and leaves its directory untouched, if a value is not finite or too large for its type, or if the
-// directory holds anything but an earlier export. If an adapter uses an unsupported option, the error names it.
+// directory holds anything but an earlier export's recorded files. If an adapter uses an unsupported option, the error names it.
 // An adapter for a different base model is detected by the recorded base hash, or else by tensors that do not fit.
 package export

@@ -90,7 +90,7 @@ func checkAdapter(t *testing.T, theirs string, info AdapterInfo, tensors []safet
 		t.Fatal(err)
 	}
 
-	if got, want := testtool.NamesIn(t, out), testtool.NamesIn(t, theirs); !slices.Equal(got, want) {
+	if got, want := testtool.NamesIn(t, out), append(testtool.NamesIn(t, theirs), "verify.json"); !slices.Equal(got, want) {
 		t.Errorf("files %q, want %q", got, want)
 	}
 

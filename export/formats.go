@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"carillon/internal/bounded"
+	"carillon/internal/exportdir"
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
 	"carillon/job/tasks"
@@ -251,7 +252,7 @@ func (a AdapterInfo) writePEFT(dir string, config any, tensors []safetensors.Ten
 		text = bytes.Replace(text, []byte(`"revision": null`), []byte(`"revision": "`+commit+`"`), 1)
 	}
 
-	err = publish(dir, checkEarlierAdapter, func(tmp string) error {
+	err = exportdir.Write(dir, exportdir.Adapter, func(tmp string) error {
 		if sum, err = writeWeights(filepath.Join(tmp, adapterWeightsFile), tensors); err != nil {
 			return err
 		}
@@ -292,42 +293,6 @@ func encode(config any) ([]byte, error) {
 	e.SetIndent("", "  ")
 	err := e.Encode(config)
 	return b.Bytes(), err
-}
-
-// checkEarlierAdapter returns an error unless dir holds an adapter that Carillon has exported, which a new export may
-// replace. An adapter that another library saved is recognized by its adapter_config.json: that file contains
-// peft_version, or differs from Carillon's formatting, for example by lacking the final newline.
-func checkEarlierAdapter(dir string) error {
-	files := adapterFiles
-	if _, err := os.Stat(filepath.Join(dir, metadataFile)); err == nil {
-		files = slices.Concat(files, copiedFiles, sentenceFiles)
-	}
-
-	known := func(name string) bool { return slices.Contains(files, name) || name == hub.ReferenceFile }
-	if err := checkOnlyFiles(dir, known); err != nil {
-		return err
-	}
-
-	data, err := bounded.ReadFile(filepath.Join(dir, adapterConfigFile), bounded.Config)
-	if err != nil {
-		return err
-	}
-	var keys map[string]json.RawMessage
-	if err := json.Unmarshal(data, &keys); err != nil {
-		return fmt.Errorf("%s: %w", adapterConfigFile, err)
-	}
-
-	again, err := encodeSorted(keys, nil)
-	sameFormatting := err == nil && bytes.Equal(again, data)
-	if !sameFormatting || keys["peft_version"] != nil {
-		return fmt.Errorf("%s was not written by an export", adapterConfigFile)
-	}
-	return nil
-}
-
-// adapterFiles are the names of the files that an export makes.
-var adapterFiles = []string{
-	adapterConfigFile, adapterWeightsFile, hubWeightsFile, hubHeadConfigFile, hubHeadFile, metadataFile, chatTemplateFile,
 }
 
 // readWeights reads the safetensors file with the given name. If dir contains only the pickle file, the error

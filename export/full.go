@@ -13,11 +13,11 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 
 	"carillon/internal/bounded"
+	"carillon/internal/exportdir"
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
 	"carillon/model"
@@ -29,8 +29,7 @@ const configFile = "config.json"
 // copiedFiles are the files of a base model that an export copies, if they exist.
 var copiedFiles = slices.Concat(model.TokenizerFiles, hub.ProcessorFiles, []string{generationFile})
 
-// An export marks its config.json with "exported_by": "carillon", so that a later export may replace it. When
-// transformers saves the model again, it keeps the mark but adds transformers_version. Such a model is never replaced.
+// An export marks its config.json with "exported_by": "carillon".
 const (
 	exportedBy   = "exported_by"
 	exporterName = "carillon"
@@ -83,7 +82,7 @@ func publishModel(
 		return "", fmt.Errorf("%s is the base model's directory; name another one for the export", dir)
 	}
 
-	err = publish(dir, checkEarlierModel, func(tmp string) error {
+	err = exportdir.Write(dir, exportdir.Model, func(tmp string) error {
 		if sum, err = write(tmp); err != nil {
 			return err
 		}
@@ -272,37 +271,6 @@ func copyFiles(dir, baseDir string) error {
 		if err := os.WriteFile(filepath.Join(dir, name), text.Bytes(), 0o644); err != nil {
 			return fmt.Errorf("copy %s of the base model: %w", name, err)
 		}
-	}
-	return nil
-}
-
-var shardName = regexp.MustCompile(`^model-\d{5}-of-\d{5}\.safetensors$`)
-
-// isModelFile reports whether the export of a full model may contain an entry of this name.
-func isModelFile(name string) bool {
-	switch name {
-	case configFile, metadataFile, safetensors.SingleFile, safetensors.IndexFile, hub.TemplatesDir, hub.ReferenceFile, Modelfile:
-		return true
-	}
-
-	isWeights := shardName.MatchString(name) || filepath.Ext(name) == ".gguf"
-	return isWeights || slices.Contains(copiedFiles, name) || slices.Contains(sentenceFiles, name)
-}
-
-// checkEarlierModel returns an error if the model in dir was not written by an export.
-func checkEarlierModel(dir string) error {
-	if err := checkOnlyFiles(dir, isModelFile); err != nil {
-		return err
-	}
-
-	config, err := readConfig(dir)
-	if err != nil {
-		return err
-	}
-
-	_, savedByTransformers := config["transformers_version"]
-	if savedByTransformers || string(config[exportedBy]) != `"`+exporterName+`"` {
-		return fmt.Errorf("%s was not written by an export", configFile)
 	}
 	return nil
 }

@@ -69,7 +69,7 @@ func TestAFullModelIsADirectoryOfItsOwn(t *testing.T) {
 			t.Error(err)
 		}
 
-		const want = "config.json generation_config.json model.safetensors tokenizer.json"
+		const want = "config.json generation_config.json model.safetensors tokenizer.json verify.json"
 		if got := strings.Join(testtool.NamesIn(t, out), " "); got != want {
 			t.Errorf("%q: files %s, want %s", dtype, got, want)
 		}

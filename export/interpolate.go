@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"carillon/internal/bounded"
+	"carillon/internal/exportdir"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/job/tasks"
@@ -102,7 +103,7 @@ func ScaleModel(dir, baseDir, resultDir string, scale float64) (out Scaled, err 
 		return out, err
 	}
 
-	err = publish(dir, checkEarlierModel, func(tmp string) (err error) {
+	err = exportdir.Write(dir, exportdir.Model, func(tmp string) (err error) {
 		if out.SHA256, err = s.writeBetween(tmp, baseDir, resultDir); err != nil {
 			return fmt.Errorf("scale %s towards %s: %w", resultDir, baseDir, err)
 		}

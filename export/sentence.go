@@ -15,7 +15,6 @@ import (
 
 	"carillon/families"
 	"carillon/internal/bounded"
-	"carillon/internal/hub"
 	"carillon/internal/safetensors"
 	"carillon/internal/tokenizer"
 	"carillon/job"
@@ -23,9 +22,6 @@ import (
 	"carillon/model/sentence"
 	"carillon/nn"
 )
-
-// sentenceFiles are the top-level configuration files of a sentence-transformers model.
-var sentenceFiles = []string{hub.ModulesFile, hub.PromptsFile, hub.TransformerFile}
 
 // writeModules adds the files of sentence-transformers to dir, if the task needs any. srcDir is the base model's directory.
 func writeModules(dir, srcDir string, settings Settings) error {

@@ -89,7 +89,7 @@ func TestPromptsAndPrefixesAreWhatPEFTWrites(t *testing.T) {
 // checkSameFiles compares a PEFT directory of ours with one of PEFT's.
 func checkSameFiles(t *testing.T, ours, theirs string) {
 	t.Helper()
-	if got, want := testtool.NamesIn(t, ours), testtool.NamesIn(t, theirs); !slices.Equal(got, want) {
+	if got, want := testtool.NamesIn(t, ours), append(testtool.NamesIn(t, theirs), "verify.json"); !slices.Equal(got, want) {
 		t.Errorf("files %q, want %q", got, want)
 	}
 

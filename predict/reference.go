@@ -2,25 +2,20 @@ package predict
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"carillon/backend"
 	"carillon/internal/bounded"
 	"carillon/internal/durable"
-	"carillon/internal/filesystem"
+	"carillon/internal/exportdir"
 	"carillon/internal/hub"
 	"carillon/internal/version"
 	"carillon/job"
 )
-
-// referenceVersion is the version of the format of a Reference.
-const referenceVersion = 1
 
 // Reference is the content of verify.json in a model's directory: the file hashes and the expected outputs against
 // which a copy of the model is verified (run/FORMAT.md#verifyjson-version-1).
@@ -66,8 +61,8 @@ func parseReference(text []byte) (r Reference, err error) {
 	hasReason := r.NoProbes != ""
 
 	switch {
-	case r.Version != referenceVersion:
-		return r, fmt.Errorf("version %d; this program reads %d", r.Version, referenceVersion)
+	case r.Version != exportdir.RecordVersion:
+		return r, fmt.Errorf("version %d; this program reads %d", r.Version, exportdir.RecordVersion)
 	case len(r.Files) == 0:
 		return r, errors.New("files is empty; expected the hash of each file")
 	case len(r.Probes) > maxProbes || hasProbes == hasReason:
@@ -101,8 +96,8 @@ func (p Prober) WriteReference(ctx context.Context) (err error) {
 func WriteHashes(dir string, why error) error { return Reference{NoProbes: why.Error()}.write(dir) }
 
 func (r Reference) write(dir string) (err error) {
-	r.Version = referenceVersion
-	if r.Files, err = HashFiles(dir); err != nil {
+	r.Version = exportdir.RecordVersion
+	if r.Files, err = exportdir.HashFiles(dir); err != nil {
 		return err
 	}
 
@@ -115,40 +110,6 @@ func (r Reference) write(dir string) (err error) {
 	}
 
 	return durable.WriteFile(filepath.Join(dir, hub.ReferenceFile), append(text, '\n'), 0o644)
-}
-
-// HashFiles returns the SHA-256 of each file below dir, by its path. It skips verify.json itself, and hidden
-// directories such as .git.
-func HashFiles(dir string) (map[string]string, error) {
-	sums := map[string]string{}
-	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-
-		switch {
-		case name == "." || name == hub.ReferenceFile:
-			return nil
-		case e.IsDir() && e.Name()[0] == '.':
-			return fs.SkipDir
-		case e.IsDir():
-			return nil
-		}
-
-		// Only regular files are read, because reading a pipe would never end.
-		path := filepath.Join(dir, name)
-		info, err := os.Stat(path)
-		isRegular := err == nil && info.Mode().IsRegular()
-		if !isRegular {
-			sums[name] = "no regular file"
-			return nil
-		}
-
-		sum, err := filesystem.HashFile(path, sha256.New())
-		sums[name] = sum
-		return err
-	})
-	return sums, err
 }
 
 // Backend returns the kind of backend and of processor that compute the model, such as "cpu/amd64".

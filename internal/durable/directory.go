@@ -7,28 +7,26 @@ import (
 	"path/filepath"
 )
 
-// ReplaceDir creates or replaces the directory at path. It calls fill to write the contents into an empty temporary
-// directory, and then renames that to path. If fill returns an error, the old directory stays.
+// ReplaceDir creates or replaces the directory at path. It calls fill to write the contents into an empty directory in a
+// Scratch, and then renames that to path. If fill returns an error, the old directory stays.
 func ReplaceDir(path string, fill func(dir string) error) error {
 	path = filepath.Clean(path)
-	parent := filepath.Dir(path)
-	if err := os.MkdirAll(parent, 0o755); err != nil {
-		return err
-	}
-
-	tmp, err := os.MkdirTemp(parent, "."+filepath.Base(path)+"-*")
+	scratch, err := NewScratch(path)
 	if err != nil {
 		return err
 	}
 
-	err = fillAndRename(tmp, path, fill)
+	err = fillAndRename(scratch.Path("contents"), path, fill)
 
-	// If tmp still exists, it holds either the unfinished directory or the replaced one.
-	return errors.Join(err, os.RemoveAll(tmp), Sync(parent))
+	// The scratch directory now holds either the unfinished directory or the replaced one, if any.
+	return errors.Join(err, scratch.Remove(), Sync(filepath.Dir(path)))
 }
 
-// fillAndRename fills the directory tmp and renames it to path. If path exists, the two are swapped.
+// fillAndRename creates and fills the directory tmp, and renames it to path. If path exists, the two are swapped.
 func fillAndRename(tmp, path string, fill func(dir string) error) error {
+	if err := os.Mkdir(tmp, 0o755); err != nil {
+		return err
+	}
 	if err := os.Chmod(tmp, 0o755); err != nil {
 		return err
 	}

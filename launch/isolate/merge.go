@@ -2,11 +2,13 @@ package isolate
 
 import (
 	"context"
+	"os"
 	"path/filepath"
 	"strings"
 
 	"carillon/internal/diskspace"
 	"carillon/internal/durable"
+	"carillon/internal/hub"
 	"carillon/run"
 )
 
@@ -60,6 +62,11 @@ func (m merge) write(ctx context.Context, env run.Env, export Exporter) error {
 		}
 	}
 	if err := export(ctx, env, m.Run, m.Format, m.Out); err != nil {
+		return err
+	}
+
+	// The server removes its paths from the files that it sends, which would make their hashes wrong.
+	if err := os.Remove(filepath.Join(m.Out, hub.ReferenceFile)); err != nil {
 		return err
 	}
 

@@ -16,6 +16,7 @@ import (
 
 	"carillon/internal/bounded"
 	"carillon/internal/durable"
+	"carillon/internal/exportdir"
 	"carillon/internal/hub"
 	"carillon/internal/safetensors"
 	"carillon/job"
@@ -267,7 +268,7 @@ func (c *Classifier) save(dir string) (string, error) {
 	}
 	hash := fmt.Sprintf("%x", sha256.Sum256(weights.Bytes()))
 
-	err := durable.ReplaceDir(dir, func(tmp string) error {
+	err := exportdir.Write(dir, exportdir.Classifier, func(tmp string) error {
 		if err := durable.WriteFile(filepath.Join(tmp, weightsFile), weights.Bytes(), 0o644); err != nil {
 			return err
 		}

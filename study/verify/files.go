@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"carillon/export"
+	"carillon/internal/exportdir"
 	"carillon/internal/hub"
 	"carillon/predict"
 	"carillon/run"
@@ -55,7 +56,7 @@ func isDocumentation(name string) bool {
 }
 
 func (r *Result) checkFiles(dir string, want predict.Reference, fetched bool) error {
-	got, err := predict.HashFiles(dir)
+	got, err := exportdir.HashFiles(dir)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,106 @@
+// Package exportdir writes the directory of an adapter, a model or a classifier, and decides what it may replace.
+//
+// An export appears atomically, together with a verify.json that records the hash of each file. A later export replaces the
+// directory only if that record accounts for everything in it. Otherwise it fails, and leaves the directory as it was.
+package exportdir
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+
+	"carillon/internal/durable"
+)
+
+// Kind is a kind of export. Its value is the name of the file by which it is recognized.
+type Kind string
+
+// These are the kinds. An export replaces only one of its own kind, so that a merged model never replaces its adapter.
+const (
+	Adapter    Kind = "adapter_config.json"
+	Model      Kind = "config.json"
+	Classifier Kind = "feature.json"
+)
+
+// Write creates the directory out with the files that fill writes, and records them. It replaces an empty directory or an
+// earlier export, and removes what killed exports have left beside it.
+func Write(out string, kind Kind, fill func(dir string) error) error {
+	before, err := list(out)
+	if err != nil {
+		return err
+	}
+	if err := checkReplaceable(out, kind, before); err != nil {
+		return err
+	}
+
+	removeOldCopies(out)
+
+	return durable.ReplaceDir(out, func(dir string) error {
+		if err := fill(dir); err != nil {
+			return err
+		}
+		if err := Record(dir); err != nil {
+			return err
+		}
+
+		// Writing may take minutes, in which the user may have added a file.
+		now, err := list(out)
+		if err != nil {
+			return err
+		}
+		if maps.EqualFunc(before, now, isUnchanged) {
+			return nil
+		}
+		return checkReplaceable(out, kind, now)
+	})
+}
+
+// listing has everything in a directory and below it, except directories, by its path with slashes.
+type listing map[string]fs.FileInfo
+
+// list lists a directory. The listing is empty if the directory does not exist.
+func list(dir string) (listing, error) {
+	info, err := os.Stat(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !info.IsDir() {
+		return nil, fmt.Errorf("%s is a file; name a directory for the export", dir)
+	}
+
+	files := listing{}
+	err = fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
+		if err != nil {
+			return fmt.Errorf("%s: %w", dir, err)
+		}
+		if e.IsDir() {
+			return nil
+		}
+
+		files[name], err = os.Lstat(filepath.Join(dir, name))
+		return err
+	})
+	return files, err
+}
+
+func isUnchanged(a, b fs.FileInfo) bool {
+	return os.SameFile(a, b) && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime())
+}
+
+// checkReplaceable returns an error if replacing the directory out, which has these files, would lose something.
+func checkReplaceable(out string, kind Kind, files listing) error {
+	if len(files) == 0 {
+		return nil
+	}
+
+	if err := checkRecorded(out, kind, files); err != nil {
+		return fmt.Errorf("%s contains something other than an earlier export (%w); move that away, or name another directory", out, err)
+	}
+	return nil
+}

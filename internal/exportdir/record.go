@@ -1,0 +1,130 @@
+package exportdir
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+
+	"carillon/internal/bounded"
+	"carillon/internal/durable"
+	"carillon/internal/filesystem"
+	"carillon/internal/hub"
+)
+
+// RecordVersion is the version of the format of verify.json.
+const RecordVersion = 1
+
+// record is a verify.json without probes (run/FORMAT.md#verifyjson-version-1). Package predict adds them.
+type record struct {
+	Version  int               `json:"version"`
+	Files    map[string]string `json:"files"`
+	NoProbes string            `json:"no_probes"`
+}
+
+// Record writes a verify.json with the hashes of the files in dir, and no probes.
+func Record(dir string) error {
+	files, err := HashFiles(dir)
+	if err != nil {
+		return err
+	}
+
+	r := record{Version: RecordVersion, Files: files, NoProbes: "the export has not run the model"}
+	return durable.WriteJSON(filepath.Join(dir, hub.ReferenceFile), r, 0o644)
+}
+
+// HashFiles returns the SHA-256 of each file below dir, by its path. It skips verify.json itself, and hidden
+// directories such as .git.
+func HashFiles(dir string) (map[string]string, error) {
+	sums := map[string]string{}
+	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+
+		switch {
+		case name == "." || name == hub.ReferenceFile:
+			return nil
+		case e.IsDir() && e.Name()[0] == '.':
+			return fs.SkipDir
+		case e.IsDir():
+			return nil
+		}
+
+		// Only regular files are read, because reading a pipe would never end.
+		path := filepath.Join(dir, name)
+		info, err := os.Stat(path)
+		isRegular := err == nil && info.Mode().IsRegular()
+		if !isRegular {
+			sums[name] = "no regular file"
+			return nil
+		}
+
+		sum, err := filesystem.HashFile(path, sha256.New())
+		sums[name] = sum
+		return err
+	})
+	return sums, err
+}
+
+var (
+	// amended are the files that Carillon writes into a finished export: a classifier's threshold, and then the probes. If it is
+	// killed in between, their hashes are not the recorded ones.
+	amended = []string{"carillon.json", string(Classifier), hub.ReferenceFile}
+
+	// halfAmended matches the temporary files that such a kill may leave.
+	halfAmended = regexp.MustCompile(`^\.(carillon|feature|verify)\.json\d+$`)
+)
+
+// checkRecorded returns an error unless an export of this kind has written each of the files in dir, as it is now.
+func checkRecorded(dir string, kind Kind, files listing) error {
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(files)), halfAmended.MatchString)
+	for _, name := range names {
+		if !files[name].Mode().IsRegular() {
+			return notExported(name)
+		}
+	}
+
+	text, err := bounded.ReadFile(filepath.Join(dir, hub.ReferenceFile), bounded.Config)
+	if errors.Is(err, fs.ErrNotExist) {
+		return checkOldExport(dir, kind, names)
+	}
+	if err != nil {
+		return err
+	}
+
+	var r record
+	if err := json.Unmarshal(text, &r); err != nil {
+		return fmt.Errorf("%s: %w", hub.ReferenceFile, err)
+	}
+	if r.Files[string(kind)] == "" {
+		return fmt.Errorf("an export of another kind, without %s", kind)
+	}
+
+	// Compare all names before any hash, which takes long.
+	names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(amended, name) })
+	for _, name := range names {
+		if r.Files[name] == "" {
+			return notExported(name)
+		}
+	}
+
+	for _, name := range names {
+		sum, err := filesystem.HashFile(filepath.Join(dir, name), sha256.New())
+		if err != nil {
+			return err
+		}
+		if sum != r.Files[name] {
+			return fmt.Errorf("%s has changed since it was exported", name)
+		}
+	}
+	return nil
+}
+
+func notExported(name string) error { return fmt.Errorf("%s was not written by an export", name) }
