@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
@@ -21,7 +22,7 @@ import (
 
 // Card returns a model card for the Hugging Face Hub (https://huggingface.co/docs/hub/model-cards). name is the name
 // of the repository, and dir holds an adapter or a model. If dir is part of a run, the card includes the run's
-// settings and scores, but not the paths of its data.
+// settings and scores. It names no local path.
 func Card(ctx context.Context, name, dir string) (string, error) {
 	model, err := inspect.Open(ctx, dir)
 	if err != nil {
@@ -32,13 +33,7 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	spec := saved.Spec()
 	task := cmp.Or(model.Task, spec.TaskType)
 
-	base, revision := hub.SplitRevision(model.Base)
-	if base == "" {
-		base, revision = hub.SplitRevision(hub.Portable(spec.BaseModel))
-	}
-	if _, ok := hub.ParseName(hub.Model, base); !ok {
-		base = "" // The base model is a local directory, which is of no use to readers.
-	}
+	base, revision := publicBase(model, spec)
 
 	input, _ := export.ReadInputFormat(dir) // This cannot fail, because inspect.Open has already read the file.
 	library := libraryFor(model, task, input)
@@ -113,6 +108,28 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	return b.String(), nil
 }
 
+// publicBase returns the repository of a model's base model, or "" if that is a local directory.
+func publicBase(model inspect.Report, spec job.Spec) (id, revision string) {
+	name := cmp.Or(model.Base, hub.Portable(spec.BaseModel))
+	if model.Kind == inspect.Adapter {
+		if info, _, err := export.Open(model.Dir); err == nil {
+			name = info.Base // Unlike model.Base, it has the revision.
+		}
+	}
+
+	// A relative path, such as models/base, looks like the name of a repository. Carillon always records a repository with its
+	// revision. For another library's adapter, only the disk can tell them apart.
+	id, revision = hub.SplitRevision(name)
+	_, isName := hub.ParseName(hub.Model, id)
+	_, statErr := os.Stat(name)
+	isForeign := model.Kind == inspect.Adapter && model.BaseSHA256 == ""
+
+	if isName && statErr != nil && (revision != "" || isForeign) {
+		return id, revision
+	}
+	return "", ""
+}
+
 // libraryFor returns the name of the library that loads a model, for the card's field library_name.
 func libraryFor(r inspect.Report, task tasks.Task, input job.InputFormat) string {
 	switch {
@@ -155,12 +172,29 @@ func recipeAndScores(dir string) (saved recipe.Recipe, scores string) {
 
 // settingsOf returns a recipe as YAML for publication, without the keys that name files or count machines.
 func settingsOf(r recipe.Recipe) (string, error) {
-	if strings.HasSuffix(r.Spec().ChatTemplate, ".jinja") {
+	spec := r.Spec()
+	if strings.HasSuffix(spec.ChatTemplate, ".jinja") {
 		r = r.Without("chat_template")
+	}
+	if !strings.Contains(spec.Swap, "\n") {
+		r = r.Without("swap")
+	}
+
+	// Even the text of a grader's program is local: it names its interpreter, and often other files.
+	if graders := slices.Clone(spec.Graders); graders != nil {
+		for i := range graders {
+			graders[i].Program = ""
+		}
+
+		var err error
+		if r, err = r.With("graders=" + string(job.Canonical(graders))); err != nil {
+			return "", err
+		}
 	}
 
 	r = r.Without(
-		"base_model", "init_from", "datasets", "test_datasets", "watch", "probes", "output_dir", "store", "nodes", "min_nodes", "max_nodes",
+		"base_model", "init_from", "fork_from", "datasets", "test_datasets", "watch", "probes", "output_dir", "store",
+		"nodes", "min_nodes", "max_nodes",
 	)
 	text, err := r.YAML()
 	return string(text), err
