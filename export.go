@@ -15,6 +15,7 @@ import (
 	"carillon/export/gguf"
 	"carillon/export/inspect"
 	"carillon/internal/durable"
+	"carillon/internal/wordlist"
 	"carillon/job"
 	"carillon/model/vocabulary"
 	"carillon/predict"
@@ -42,8 +43,9 @@ type ExportOptions struct {
 	Out    string       // the directory to create; by default one inside the run's directory
 	Base   string       // the base model, instead of the one recorded with the trained model
 
-	// Dtype is the type of the weights. For Merged it is float32, float16 or bfloat16, by default that of the base
-	// model. For GGUF it is f16 or q8_0 (the default).
+	// Dtype is the type of the weights: float32, float16 or bfloat16 for Merged, and q8_0, f16 or f32 for GGUF. The default
+	// keeps nine tenths of what training has changed: the base model's type or else float32, and for GGUF the smallest that
+	// does. A type that loses more is used with a warning.
 	Dtype string
 	// Scale interpolates between the base model (0) and the trained model (1, the default). The exported weights are
 	// base + Scale * (trained - base).
@@ -64,6 +66,9 @@ type ExportResult struct {
 	SHA256 string `json:"sha256"`         // the hash of the weights
 	Step   uint64 `json:"step,omitempty"` // the checkpoint's step, if one was read
 	GGUF   string `json:"gguf,omitempty"` // the file for llama.cpp
+
+	// Dtype is the type of the merged weights, or of the GGUF file. It may be "" if the weights are written as they were saved.
+	Dtype string `json:"dtype,omitempty"`
 
 	// System is the system message of the training data. A GGUF file does not store it, so llama.cpp must be given it.
 	System string `json:"system,omitempty"`
@@ -99,12 +104,12 @@ func (o ExportOptions) Check() error {
 	case GGUF:
 		if o.Dtype != "" && !slices.Contains(gguf.Types, o.Dtype) {
 			return fmt.Errorf("dtype %s: expected %s for gguf; llama-quantize makes other types from f16",
-				o.Dtype, strings.Join(gguf.Types, " or "))
+				o.Dtype, wordlist.Or(gguf.Types))
 		}
 	default:
 		advice := "merged is a Hugging Face model, which other tools can load or convert"
 		if meansGGUF.MatchString(string(o.Format)) {
-			advice = "use gguf with the dtype q8_0 or f16; llama-quantize makes other types from f16"
+			advice = "use gguf with the dtype q8_0, f16 or f32; llama-quantize makes other types from f16"
 		}
 		return fmt.Errorf("format %s: expected %s, %s or %s; %s", o.Format, Native, Merged, GGUF, advice)
 	}
@@ -266,23 +271,29 @@ func (x exporter) merge(ctx context.Context, result string, probes predict.Probe
 			strings.Join(merged.Unscaled, ", "))
 	}
 
-	exported := ExportResult{Dir: x.Out, SHA256: merged.SHA256}
-	var ggufErr error
-	if x.Format == GGUF {
-		var notes []string
-		exported.GGUF, notes, ggufErr = export.GGUF(x.Out, cmp.Or(x.Dtype, "q8_0"))
-		for _, note := range notes {
-			x.warn("%s", note)
-		}
-
-		format, err := export.ReadInputFormat(x.Out)
-		exported.System = format.System
-		ggufErr = errors.Join(ggufErr, err)
+	x.reportPrecision(merged.Precision)
+	for _, note := range merged.GGUFNotes {
+		x.warn("%s", note)
 	}
 
-	// Write verify.json last, because it includes the hash of the GGUF file.
-	referenceErr := x.writeReference(ctx, "", probes)
-	return exported, errors.Join(ggufErr, referenceErr)
+	exported := ExportResult{Dir: x.Out, SHA256: merged.SHA256, GGUF: merged.GGUF, Dtype: merged.Precision.Dtype}
+	if x.Format == GGUF {
+		format, err := export.ReadInputFormat(x.Out)
+		if err != nil {
+			return exported, err
+		}
+		exported.System = format.System
+	}
+	return exported, x.writeReference(ctx, "", probes)
+}
+
+func (x exporter) reportPrecision(p export.Precision) {
+	if note := p.Note(); note != "" {
+		x.env.Note(note)
+	}
+	if warning := p.Warning(); warning != "" {
+		x.warn("%s", warning)
+	}
 }
 
 func (x exporter) mergeAdapter(ctx context.Context, adapter string) (export.Scaled, error) {
@@ -309,9 +320,8 @@ func (x exporter) mergeAdapter(ctx context.Context, adapter string) (export.Scal
 		x.env.Note(note)
 	}
 
-	options := export.MergeOptions{Unquantized: x.Unquantized, Dtype: x.Dtype}
+	options := export.MergeOptions{Unquantized: x.Unquantized, Dtype: x.Dtype, GGUF: x.Format == GGUF}
 	if x.Format == GGUF {
-		options.Dtype = "float32" // The GGUF file is converted from this merged model, so avoid rounding twice.
 		if err := gguf.Check(base); err != nil {
 			return export.Scaled{}, job.BadInput(err)
 		}
@@ -331,25 +341,48 @@ func (x exporter) scaleModel(ctx context.Context, model string) (export.Scaled, 
 	if x.Unquantized {
 		return export.Scaled{}, job.BadInput(errors.New("only an adapter can be merged into an unquantized base; this is a full model"))
 	}
-	if *x.Scale == 1 {
-		// A scale of 1 only copies the model, so the base model is not needed.
-		return export.ScaleModel(x.Out, model, model, 1)
+
+	options := export.MergeOptions{Dtype: x.Dtype, GGUF: x.Format == GGUF}
+	if x.run != nil {
+		if recipe, err := x.run.Settings(); err == nil {
+			options.ReinitWeights = recipe.Spec().ReinitWeights
+		}
+	}
+
+	base, err := x.baseOfModel(ctx, model)
+	if err != nil {
+		return export.Scaled{}, err
+	}
+	return export.ScaleModel(x.Out, base, model, *x.Scale, options)
+}
+
+// baseOfModel returns the directory of the model that a full model was trained from, or "" if the export can do without it.
+func (x exporter) baseOfModel(ctx context.Context, model string) (string, error) {
+	isCopy := *x.Scale == 1
+	if isCopy && x.Format != GGUF {
+		return "", nil
 	}
 
 	named, _, err := export.ReadBase(model)
 	if err != nil {
-		return export.Scaled{}, err
+		return "", err
 	}
 	added, err := export.ReadAddedTokens(model)
 	if err != nil {
-		return export.Scaled{}, err
+		return "", err
 	}
 
+	if !isCopy || x.Base != "" {
+		return x.locateBase(ctx, named, added)
+	}
+
+	// The base model would only allow a smaller GGUF file, which is not worth its download. The export says if it is missing.
+	x.env.Offline = true
 	base, err := x.locateBase(ctx, named, added)
 	if err != nil {
-		return export.Scaled{}, err
+		return "", ctx.Err()
 	}
-	return export.ScaleModel(x.Out, base, model, *x.Scale)
+	return base, nil
 }
 
 // locateBase returns the directory of the base model, with the added tokens. x.Base takes precedence, then the run's recipe, and

@@ -85,12 +85,13 @@ func (x *exporter) writeCheckpoint(ctx context.Context) (_ ExportResult, spec jo
 		return ExportResult{}, spec, err
 	}
 
+	x.reportPrecision(result.Precision)
 	if result.Newest.Mixed {
 		x.warn("%s", report.NotReproducible)
 	}
 
 	err = x.keepThreshold(result.SHA256, spec)
-	return ExportResult{Dir: x.Out, SHA256: result.SHA256, Step: result.Step}, spec, err
+	return ExportResult{Dir: x.Out, SHA256: result.SHA256, Step: result.Step, Dtype: result.Precision.Dtype}, spec, err
 }
 
 // checkJob returns an error if the checkpoint's identity does not match the run's, or x.Identity.

@@ -39,18 +39,19 @@ const (
 // the tensors in files of at most 5 GB. Their type is settings.SaveDtype: float32 (the default), float16 or bfloat16.
 // It returns the SHA-256 of the weights in hex.
 func FullModel(dir, baseDir string, settings Settings, tensors []safetensors.Tensor) (sum string, err error) {
-	return writeFullModel(dir, baseDir, settings, tensors, shardSize)
+	out, err := writeFullModel(dir, baseDir, settings, tensors, shardSize)
+	return out.SHA256, err
 }
 
-func writeFullModel(dir, baseDir string, settings Settings, tensors []safetensors.Tensor, maxSize int64) (sum string, err error) {
+func writeFullModel(dir, baseDir string, settings Settings, tensors []safetensors.Tensor, maxSize int64) (out Scaled, err error) {
 	stored, ok := dtypes[settings.SaveDtype]
 	if !ok {
-		return "", fmt.Errorf("save_dtype is %q; expected float32, float16 or bfloat16", settings.SaveDtype)
+		return out, fmt.Errorf("save_dtype is %q; expected float32, float16 or bfloat16", settings.SaveDtype)
 	}
 
 	config, err := fullConfig(baseDir, settings, false)
 	if err != nil {
-		return "", err
+		return out, err
 	}
 
 	data := map[string][]float32{}
@@ -68,15 +69,18 @@ func writeFullModel(dir, baseDir string, settings Settings, tensors []safetensor
 		copy(dst, data[t.Name])
 		return nil
 	}
-	return publishModel(dir, baseDir, config, settings, func(tmp string) (string, error) {
-		return writeModel(tmp, infos, maxSize, fill)
-	})
+	write := func(tmp string) (string, error) { return writeModel(tmp, infos, maxSize, fill) }
+
+	u := update{tensors: infos, value: fill, baseDir: baseDir, baseBits: settings.BaseBits, fromZero: settings.ReinitWeights}
+	out.Precision = choosePrecision(u, storedTypes(infos), true)
+	out.SHA256, err = publishModel(dir, baseDir, config, settings, write, nil)
+	return out, err
 }
 
 // publishModel creates a model directory. It calls write for the weights, and adds the configuration and the base
-// model's other files.
+// model's other files. finish, if not nil, may then add more.
 func publishModel(
-	dir, baseDir string, config []byte, settings Settings, write func(tmp string) (sum string, err error),
+	dir, baseDir string, config []byte, settings Settings, write func(tmp string) (sum string, err error), finish func(tmp string) error,
 ) (sum string, err error) {
 	if sameDir(dir, baseDir) {
 		return "", fmt.Errorf("%s is the base model's directory; name another one for the export", dir)
@@ -110,9 +114,14 @@ func publishModel(
 			return err
 		}
 		if writerFor(settings.TaskType).generates {
-			return writeGeneration(tmp)
+			if err := writeGeneration(tmp); err != nil {
+				return err
+			}
 		}
 
+		if finish != nil {
+			return finish(tmp)
+		}
 		return nil
 	})
 	if err != nil {
@@ -234,6 +243,32 @@ func fullConfig(baseDir string, settings Settings, untiedByExport bool) ([]byte,
 	config[exportedBy] = json.RawMessage(`"` + exporterName + `"`)
 	delete(config, "transformers_version") // This is the version that saved the base model.
 	return encode(config)
+}
+
+// isExported reports whether Carillon has written the model in dir.
+func isExported(dir string) bool {
+	config, err := readConfig(dir)
+	return err == nil && string(config[exportedBy]) == `"`+exporterName+`"`
+}
+
+// markFloat32 records in the config.json in dir that the weights are float32.
+func markFloat32(dir string) error {
+	config, err := readConfig(dir)
+	if err != nil {
+		return err
+	}
+
+	setWeightKeys(config, Settings{}, false)
+	if text := nn.FieldsOf(config["text_config"]); text != nil {
+		setWeightKeys(text, Settings{}, false)
+		config["text_config"] = text.JSON()
+	}
+
+	text, err := encode(config)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, configFile), text, 0o644)
 }
 
 // setWeightKeys records in config the weights' dtype and, if untied is set, that the head has its own weight.

@@ -307,14 +307,15 @@ func TestALargeModelIsInSeveralFiles(t *testing.T) {
 	out := filepath.Join(t.TempDir(), "out")
 	whole := filepath.Join(t.TempDir(), "whole")
 	tensors := weightsOf(t, dir)
-	sum, err := writeFullModel(out, dir, Settings{}, tensors, 40_000)
+	first, err := writeFullModel(out, dir, Settings{}, tensors, 40_000)
 	if err != nil {
 		t.Fatal(err)
 	}
+	sum := first.SHA256
 
 	again, err := writeFullModel(out, dir, Settings{}, tensors, 40_000)
-	if err != nil || again != sum {
-		t.Errorf("written again: %s, %v; want %s", again, err, sum)
+	if err != nil || again.SHA256 != sum {
+		t.Errorf("written again: %s, %v; want %s", again.SHA256, err, sum)
 	}
 
 	if _, err := FullModel(whole, dir, Settings{}, tensors); err != nil {

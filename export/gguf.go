@@ -20,9 +20,23 @@ import (
 // Modelfile is the name of Ollama's description of a model.
 const Modelfile = "Modelfile"
 
-// GGUF adds a GGUF file for llama.cpp and a Modelfile for Ollama to the directory of a full model. weightType is one
+// withGGUF returns a function that adds the GGUF file, in the type of out.Precision, to the unfinished export for the directory dir.
+func (out *Scaled) withGGUF(dir string) func(tmp string) error {
+	return func(tmp string) error {
+		path, notes, err := addGGUF(tmp, out.Precision.Dtype)
+		if err != nil {
+			return fmt.Errorf("convert to GGUF: %w", err)
+		}
+
+		out.GGUF = filepath.Join(dir, filepath.Base(path))
+		out.GGUFNotes = notes
+		return nil
+	}
+}
+
+// addGGUF adds a GGUF file for llama.cpp and a Modelfile for Ollama to the directory of a full model. weightType is one
 // of gguf.Types. It returns the path of the GGUF file, and notes for the user about the conversion.
-func GGUF(dir, weightType string) (path string, notes []string, err error) {
+func addGGUF(dir, weightType string) (path string, notes []string, err error) {
 	tok, err := model.OpenTokenizer(dir)
 	if err != nil {
 		return "", nil, err
@@ -32,7 +46,7 @@ func GGUF(dir, weightType string) (path string, notes []string, err error) {
 		return "", nil, err
 	}
 	if input.Task.Output() == tasks.Vector || input.Embeddings > 0 {
-		return "", nil, fmt.Errorf("%s is an embedding model, whose pooling the file would lack; GGUF export supports text generation", dir)
+		return "", nil, errors.New("this is an embedding model, whose pooling the file would lack; GGUF export supports text generation")
 	}
 
 	// gguf.Write needs tokenizer.json, which a model with only a SentencePiece file lacks.

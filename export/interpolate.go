@@ -25,6 +25,10 @@ import (
 type Scaled struct {
 	SHA256   string   // the hash of the weights, in hex
 	Unscaled []string // the parameters that keep their fine-tuned values
+
+	Precision Precision
+	GGUF      string   // the path of the GGUF file, if there is one
+	GGUFNotes []string // how the model will differ in llama.cpp and Ollama
 }
 
 // scaler interpolates between fine-tuned parameters and the base model's parameters. A nil scaler changes nothing.
@@ -68,7 +72,9 @@ func (s *scaler) apply(dst []float32, name string, base *safetensors.Dir, inBase
 
 	isNewHead := methods.InHead(name) && !s.sameHead
 	if inBase == "" || isNewHead {
-		s.unscaled = append(s.unscaled, name)
+		if !slices.Contains(s.unscaled, name) {
+			s.unscaled = append(s.unscaled, name)
+		}
 		return nil
 	}
 
@@ -87,27 +93,46 @@ func (s *scaler) apply(dst []float32, name string, base *safetensors.Dir, inBase
 }
 
 // ScaleModel interpolates between the base model in baseDir and the full model in resultDir, which was trained from it,
-// and writes the model to dir. scale ranges from 0 (the base model) to 1 (the trained model). Data types, configuration
-// and tokenizer come from resultDir. Apart from their heads, both models must have the same parameters.
-func ScaleModel(dir, baseDir, resultDir string, scale float64) (out Scaled, err error) {
+// and writes the model to dir. scale ranges from 0 (the base model) to 1 (the trained model). Configuration and tokenizer
+// come from resultDir, and so do the data types, unless they lose too much of the scaled update. Apart from their heads,
+// both models must have the same parameters.
+//
+// With a scale of 1, the base model serves only to choose the type of a GGUF file, and baseDir may be "".
+func ScaleModel(dir, baseDir, resultDir string, scale float64, o MergeOptions) (out Scaled, err error) {
 	if sameDir(dir, baseDir) || sameDir(dir, resultDir) {
 		return out, fmt.Errorf("%s is the directory of the base model or of the result; name another one", dir)
+	}
+	if err := o.check(); err != nil {
+		return out, err
 	}
 
 	result, err := metadataIn(resultDir)
 	if err != nil {
 		return out, err
 	}
-	s, err := newScaler(scale, baseDir, result.Task, model.Classes(resultDir), result.Unit)
+
+	towards := baseDir
+	if scale == 1 {
+		towards = resultDir
+	}
+	s, err := newScaler(scale, towards, result.Task, model.Classes(resultDir), result.Unit)
 	if err != nil {
 		return out, err
 	}
 
+	u := update{baseDir: baseDir, baseBits: result.BaseBits, fromZero: o.ReinitWeights || (baseDir == "" && !isExported(resultDir))}
 	err = exportdir.Write(dir, exportdir.Model, func(tmp string) (err error) {
-		if out.SHA256, err = s.writeBetween(tmp, baseDir, resultDir); err != nil {
-			return fmt.Errorf("scale %s towards %s: %w", resultDir, baseDir, err)
+		if err := copyAllButWeights(tmp, resultDir); err != nil {
+			return err
 		}
-		return copyAllButWeights(tmp, resultDir)
+		if out, err = s.writeBetween(tmp, towards, resultDir, u, o); err != nil {
+			return fmt.Errorf("scale %s towards %s: %w", resultDir, towards, err)
+		}
+
+		if o.GGUF {
+			return out.withGGUF(dir)(tmp)
+		}
+		return nil
 	})
 	if err != nil {
 		return out, err
@@ -121,28 +146,29 @@ func ScaleModel(dir, baseDir, resultDir string, scale float64) (out Scaled, err 
 // unscaledIn lists the parameters of the model in dir that were not interpolated. That includes the head of a
 // classifier on an embedding model, which is stored in a separate file.
 func (s *scaler) unscaledIn(dir string) []string {
+	slices.Sort(s.unscaled)
 	if s.scale < 1 && sentence.HasClassifier(dir) {
 		return append(s.unscaled, sentence.HeadModule+".bias", sentence.HeadModule+".weight")
 	}
 	return s.unscaled
 }
 
-// writeBetween writes the interpolated weights of a full model to dir, and returns their hash.
-func (s *scaler) writeBetween(dir, baseDir, resultDir string) (sum string, err error) {
+// writeBetween writes the interpolated weights of a full model to dir, which has its other files. u says what it was trained from.
+func (s *scaler) writeBetween(dir, baseDir, resultDir string, u update, o MergeOptions) (out Scaled, err error) {
 	traits, err := model.ReadTraits(baseDir)
 	if err != nil {
-		return "", err
+		return out, err
 	}
 
 	base, err := safetensors.OpenDir(baseDir)
 	if err != nil {
-		return "", err
+		return out, err
 	}
 	defer func() { err = errors.Join(err, base.Close()) }()
 
 	result, err := safetensors.OpenDir(resultDir)
 	if err != nil {
-		return "", err
+		return out, err
 	}
 	defer func() { err = errors.Join(err, result.Close()) }()
 
@@ -156,8 +182,10 @@ func (s *scaler) writeBetween(dir, baseDir, resultDir string) (sum string, err e
 		return !t.DType.Float() || traits.UnusedAs(t.Name).Kept
 	})
 	infos = append(infos, keptTensors(result, traits)...)
+	savedAs := dtypeName(infos)
 
-	return writeModel(dir, infos, shardSize, func(t safetensors.Info, dst []float32) error {
+	u.tensors = infos
+	u.value = func(t safetensors.Info, dst []float32) error {
 		inBase, err := counterpart(base, traits, t)
 		if err != nil {
 			return err
@@ -166,7 +194,28 @@ func (s *scaler) writeBetween(dir, baseDir, resultDir string) (sum string, err e
 			return err
 		}
 		return s.apply(dst, t.Name, base, inBase)
-	})
+	}
+
+	// With a scale of 1, the weights are only copied.
+	switch {
+	case o.GGUF:
+		out.Precision = choosePrecision(u, ggufTypes(o.Dtype), o.Dtype != "")
+		if s.scale != 1 {
+			setFloat32(infos)
+		}
+	case s.scale != 1:
+		out.Precision = choosePrecision(u, storedTypes(infos), false)
+		out.Precision.widen(infos)
+	}
+
+	if dtypeName(infos) != savedAs {
+		if err := markFloat32(dir); err != nil {
+			return out, err
+		}
+	}
+
+	out.SHA256, err = writeModel(dir, infos, shardSize, u.value)
+	return out, err
 }
 
 // counterpart returns the base model's name for a fine-tuned tensor, or "" for a new head or pooler.

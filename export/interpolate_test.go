@@ -69,13 +69,13 @@ func TestAFullModelIsScaledButNotItsNewHead(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	got, err := ScaleModel(dir+"/scaled", base, dir+"/result", 0.25)
+	got, err := ScaleModel(dir+"/scaled", base, dir+"/result", 0.25, MergeOptions{})
 	if err != nil || !slices.Equal(got.Unscaled, []string{"score.weight"}) {
 		t.Fatalf("%+v, %v", got, err)
 	}
 	checkBetween(t, "full", tensorsOfDir(t, base), tensorsOfDir(t, dir+"/result"), tensorsOfDir(t, dir+"/scaled"))
 
-	if _, err := ScaleModel(dir+"/other", modelDir("gpt2"), dir+"/result", 0.25); err == nil ||
+	if _, err := ScaleModel(dir+"/other", modelDir("gpt2"), dir+"/result", 0.25, MergeOptions{}); err == nil ||
 		!strings.Contains(err.Error(), "has no parameter") {
 		t.Errorf("another base: %v", err)
 	}

@@ -8,24 +8,40 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/export/gguf"
 	"carillon/internal/safetensors"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/model"
-	"carillon/model/precision"
 	"carillon/nn"
 )
 
 // shardSize is the maximum size of a weights file in bytes, as Hugging Face splits them.
 const shardSize = 5_000_000_000
 
-// MergeOptions change what MergeScaled writes. The zero value is the usual merge.
+// MergeOptions change what MergeScaled and ScaleModel write. The zero value is the usual merge.
 type MergeOptions struct {
 	// Unquantized merges into the base model's own values, even if the adapter was trained on quantized ones.
 	Unquantized bool
-	// Dtype is the type of the weights: float32, float16 or bfloat16. If it is "", each weight has its type in the base model.
+	// Dtype is the type of the weights: float32, float16 or bfloat16. If it is "", each weight has its type in the base model,
+	// unless that loses too much of the update. All are then float32.
 	Dtype string
+	// GGUF adds a file for llama.cpp and a Modelfile for Ollama. Dtype is then that file's type, one of gguf.Types, by default
+	// the smallest that keeps enough of the update. It is made from float32 weights, to avoid rounding twice.
+	GGUF bool
+	// ReinitWeights says that a full model was trained from random weights.
+	ReinitWeights bool
+}
+
+func (o MergeOptions) check() error {
+	if o.GGUF && ggufTypes(o.Dtype) == nil {
+		return fmt.Errorf("dtype is %q; expected one of %q", o.Dtype, gguf.Types)
+	}
+	if _, known := dtypes[o.Dtype]; !known && !o.GGUF {
+		return fmt.Errorf("dtype is %q; expected float32, float16 or bfloat16", o.Dtype)
+	}
+	return nil
 }
 
 // MergeScaled merges the adapter in adapterDir into the base model in baseDir, and writes a Hugging Face model to dir.
@@ -35,8 +51,8 @@ type MergeOptions struct {
 // Adapters that change more than weights (prompts, prefixes, bottlenecks) cannot be merged. An adapter that was trained on a
 // quantized base is merged into the quantized values.
 func MergeScaled(dir, baseDir, adapterDir string, scale float64, o MergeOptions) (out Scaled, err error) {
-	if _, known := dtypes[o.Dtype]; !known {
-		return out, fmt.Errorf("dtype is %q; expected float32, float16 or bfloat16", o.Dtype)
+	if err := o.check(); err != nil {
+		return out, err
 	}
 
 	info, tensors, err := OpenOn(adapterDir, baseDir)
@@ -45,6 +61,7 @@ func MergeScaled(dir, baseDir, adapterDir string, scale float64, o MergeOptions)
 	}
 	settings, tensors := info.withoutPooledHead(tensors)
 	settings.SaveDtype = o.Dtype
+	settings.gguf = o.GGUF
 	if o.Unquantized {
 		settings.BaseBits = 0
 	}
@@ -63,7 +80,7 @@ func MergeScaled(dir, baseDir, adapterDir string, scale float64, o MergeOptions)
 		return out, wrap(err)
 	}
 
-	out.SHA256, err = mergeWeights(dir, baseDir, settings, tensors, shardSize, s)
+	out, err = mergeWeights(dir, baseDir, settings, tensors, shardSize, s)
 	if err != nil {
 		return out, wrap(err)
 	}
@@ -74,8 +91,8 @@ func MergeScaled(dir, baseDir, adapterDir string, scale float64, o MergeOptions)
 
 // merger merges trained tensors into the weights of a base model.
 type merger struct {
+	frozenBase
 	base   *safetensors.Dir
-	traits nn.Traits  // the base model's traits
 	task   tasks.Task // the job's task_type, or "" if unknown
 	scaler *scaler
 
@@ -91,42 +108,56 @@ type merger struct {
 	// untied is the name of the language model head's weight, if training has separated it from the token embeddings
 	// to which the base model ties it. Otherwise it is "".
 	untied string
-
-	// quantized lists the parameters that were quantized during training, and format says how.
-	quantized []string
-	format    precision.Format
 }
 
 // mergeWeights merges the trained tensors into the base model's weights, either by the method's formula or by replacing
-// them. If the settings have no SaveDtype, the weights keep the base model's types. A nil s means no interpolation.
-func mergeWeights(dir, baseDir string, settings Settings, trained []safetensors.Tensor, maxSize int64, s *scaler) (sum string, err error) {
+// them. If the settings have no SaveDtype, it chooses the type. A nil s means no interpolation.
+func mergeWeights(dir, baseDir string, settings Settings, trained []safetensors.Tensor, maxSize int64, s *scaler) (out Scaled, err error) {
 	base, err := safetensors.OpenDir(baseDir)
 	if err != nil {
-		return "", err
+		return out, err
 	}
 	defer func() { err = errors.Join(err, base.Close()) }()
 
+	named := settings.SaveDtype
+	if settings.gguf {
+		settings.SaveDtype = "float32"
+	}
+
 	m, infos, err := newMerger(base, baseDir, settings, trained)
 	if err != nil {
-		return "", err
+		return out, err
 	}
 	m.scaler = s
-	settings.SaveDtype = dtypeName(infos)
 	if s != nil {
 		s.adjust = m.quantize
 	}
 
+	u := update{tensors: infos, value: m.value, baseDir: baseDir, baseBits: settings.BaseBits}
+	var finish func(tmp string) error
+	if settings.gguf {
+		out.Precision = choosePrecision(u, ggufTypes(named), named != "")
+		finish = out.withGGUF(dir)
+	} else {
+		out.Precision = choosePrecision(u, storedTypes(infos), named != "")
+		out.Precision.widen(infos)
+	}
+
+	settings.SaveDtype = dtypeName(infos)
 	config, err := fullConfig(baseDir, settings, m.untied != "")
 	if err != nil {
-		return "", err
+		return out, err
 	}
-	return publishModel(dir, baseDir, config, settings, func(tmp string) (string, error) {
+
+	write := func(tmp string) (string, error) {
 		sum, err := writeModel(tmp, infos, maxSize, m.value)
 		if err != nil {
 			return "", err
 		}
 		return sum, m.checkUsed()
-	})
+	}
+	out.SHA256, err = publishModel(dir, baseDir, config, settings, write, finish)
+	return out, err
 }
 
 // newMerger prepares a merge, and lists the tensors to write: the base model's parameters, and a new head if any.
@@ -140,6 +171,7 @@ func newMerger(
 
 	m := &merger{
 		base:    base,
+		task:    settings.TaskType,
 		tensors: map[string]string{},
 		trained: map[string]methods.Tensor{},
 		used:    map[string]bool{},
@@ -152,7 +184,7 @@ func newMerger(
 			settings.Method)
 	}
 
-	if err := m.readBase(baseDir, settings); err != nil {
+	if m.frozenBase, err = readFrozenBase(baseDir, settings.BaseBits); err != nil {
 		return nil, nil, err
 	}
 	for _, t := range trained {
@@ -181,29 +213,6 @@ func newMerger(
 		infos = withoutHead(infos, m.traits.Root)
 	}
 	return m, append(infos, keptTensors(base, m.traits)...), nil
-}
-
-// readBase reads the traits of the base model, and which of its parameters the job quantized.
-func (m *merger) readBase(baseDir string, settings Settings) (err error) {
-	m.task = settings.TaskType
-	m.format = precision.Quantized(settings.BaseBits)
-	if m.traits, err = model.ReadTraits(baseDir); err != nil {
-		return err
-	}
-	if m.format == nil {
-		return nil
-	}
-
-	params, err := model.ParamsIn(baseDir, model.Options{})
-	if err != nil {
-		return err
-	}
-	for _, d := range params {
-		if d.InBlock {
-			m.quantized = append(m.quantized, d.Name)
-		}
-	}
-	return nil
 }
 
 // keptTensors returns the tensors that Carillon does not use but copies into an export, such as a vision tower.
@@ -385,13 +394,6 @@ func (m *merger) applyMethod(t safetensors.Info, dst []float32) error {
 		m.used[key] = true
 	}
 	return m.scaler.apply(dst, t.Name, m.base, m.tensors[t.Name])
-}
-
-// quantize rounds x in place if the parameter was quantized during training, so that it has the values that training used.
-func (m *merger) quantize(name string, x []float32) {
-	if slices.Contains(m.quantized, name) {
-		m.format.Round(x)
-	}
 }
 
 // replacement returns the trained tensor that replaces a parameter, if there is one.

@@ -24,6 +24,7 @@ type Settings struct {
 	SaveDtype     string // the type of a full model's weights
 	Mixed         bool   // trained on mixed hardware, and so not reproducible
 
+	gguf bool       // a GGUF file is written too, and SaveDtype is its type
 	head pooledHead // the head of a classifier on an embedding model, which is saved apart from the other weights
 }
 

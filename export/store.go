@@ -26,6 +26,8 @@ type Result struct {
 	SHA256 string              // hash of the exported weights, in hex; a run records it as adapter_sha256
 	Step   uint64              // steps done in the exported checkpoint
 	Newest checkpoint.Manifest // the job's newest checkpoint, which need not be the exported one
+
+	Precision Precision // zero for an adapter, and if the base model left no choice but float32
 }
 
 // ErrBaseMoved is wrapped by FromStore's error if the base model is no longer where the spec says. Retry with a baseDir.
@@ -112,7 +114,7 @@ func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir
 	}
 
 	want.Progress("export: writing "+out, 0, 0)
-	sum, err := want.fromWeights(ctx, selected, weights.values, out, baseDir)
+	written, err := want.fromWeights(ctx, selected, weights.values, out, baseDir)
 	if err != nil {
 		return Result{}, fmt.Errorf("export job %s step %d to %s: %w", want.ID, selected.Step, out, err)
 	}
@@ -121,7 +123,12 @@ func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir
 	// garbage collection.
 	weights.free()
 	debug.FreeOSMemory()
-	return Result{SHA256: sum, Step: selected.Step, Newest: newest}, nil
+
+	result := Result{SHA256: written.SHA256, Step: selected.Step, Newest: newest}
+	if written.Precision != (Precision{Dtype: "float32"}) {
+		result.Precision = written.Precision
+	}
+	return result, nil
 }
 
 // selectCheckpoint returns the named checkpoint. Without a name, it returns the best checkpoint if the job asks for
@@ -165,17 +172,16 @@ func readTrained(ctx context.Context, store objstore.Store, m checkpoint.Manifes
 	return weights, err
 }
 
-// fromWeights writes a checkpoint's trained weights to the directory out, as a full model or as an adapter. It
-// returns the SHA-256 of the exported weights.
-func (j Job) fromWeights(ctx context.Context, m checkpoint.Manifest, weights []float32, out, baseDir string) (sum string, err error) {
+// fromWeights writes a checkpoint's trained weights to the directory out, as a full model or as an adapter.
+func (j Job) fromWeights(ctx context.Context, m checkpoint.Manifest, weights []float32, out, baseDir string) (Scaled, error) {
 	var spec job.Spec
 	if err := json.Unmarshal(m.Spec, &spec); err != nil {
-		return "", fmt.Errorf("manifest: spec: %w", err)
+		return Scaled{}, fmt.Errorf("manifest: spec: %w", err)
 	}
 
 	if baseDir == "" {
 		if _, err := os.Stat(spec.BaseModel); err != nil {
-			return "", fmt.Errorf("%w: it is no longer in %s", ErrBaseMoved, spec.BaseModel)
+			return Scaled{}, fmt.Errorf("%w: it is no longer in %s", ErrBaseMoved, spec.BaseModel)
 		}
 		baseDir = spec.BaseModel
 	}
@@ -186,20 +192,20 @@ func (j Job) fromWeights(ctx context.Context, m checkpoint.Manifest, weights []f
 	settings, tensors := SettingsOf(spec).withoutPooledHead(tensors)
 	settings.Mixed = m.Mixed
 	if settings.Method != "full" {
-		settings.SaveDtype = "" // The weights keep the base model's types.
+		settings.SaveDtype = "" // The type is chosen as for a merged adapter.
 	}
 
 	if settings.Method == "full" && settings.UnfrozenParameters == nil {
 		buffers, err := model.NewBuffers(baseDir)
 		if err != nil {
-			return "", err
+			return Scaled{}, err
 		}
 
 		// Tensors that are not in the checkpoint (buffers, a vision tower, an unused pooler) are copied from the base model, and experts
 		// are stored as they are there.
 		needsMerge := len(buffers) > 0 || hasKeptTensors(baseDir) || writerFor(settings.TaskType).bare || model.Traits(baseDir).Experts > 0
 		if !needsMerge || settings.ReinitWeights {
-			return FullModel(out, baseDir, settings, append(tensors, buffers...))
+			return writeFullModel(out, baseDir, settings, append(tensors, buffers...), shardSize)
 		}
 		settings.SaveDtype = cmp.Or(settings.SaveDtype, "float32")
 	}
@@ -207,7 +213,7 @@ func (j Job) fromWeights(ctx context.Context, m checkpoint.Manifest, weights []f
 	if job.ExportsFullModel(settings.Method, settings.TaskType) {
 		if j.Locate != nil {
 			if err := j.Locate(ctx, &baseDir); err != nil {
-				return "", err
+				return Scaled{}, err
 			}
 		}
 		return mergeWeights(out, baseDir, settings, tensors, shardSize, nil)
@@ -215,11 +221,12 @@ func (j Job) fromWeights(ctx context.Context, m checkpoint.Manifest, weights []f
 
 	info, err := NewAdapterInfo(settings, spec.BaseModel, baseDir)
 	if err != nil {
-		return "", err
+		return Scaled{}, err
 	}
 	info.BaseSHA256 = m.BaseHash
 
-	return Adapter(out, info, tensors)
+	sum, err := Adapter(out, info, tensors)
+	return Scaled{SHA256: sum}, err
 }
 
 // hasKeptTensors reports whether the model in dir has tensors that Carillon does not use but must copy into an

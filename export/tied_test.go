@@ -101,7 +101,7 @@ func TestExportOfAnOutputLayer(t *testing.T) {
 			}
 			checkLogits(t, "exported", out, Settings{}, nil, logitsOf(t, base, spec, trained))
 
-			if _, err := ScaleModel(back, base, out, 0); err != nil {
+			if _, err := ScaleModel(back, base, out, 0, MergeOptions{}); err != nil {
 				t.Fatal(err)
 			}
 			checkLogits(t, "scaled to 0", back, Settings{}, nil, logitsOf(t, base, Settings{}, nil))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 
+	"carillon/internal/floatbytes"
 	"carillon/internal/safetensors"
 )
 
@@ -28,9 +29,7 @@ const maxFloat16 = 65504
 func encode(to kind, x []float32) (data []byte, err error) {
 	switch to {
 	case f32:
-		for _, v := range x {
-			data = binary.LittleEndian.AppendUint32(data, math.Float32bits(v))
-		}
+		data = floatbytes.Of(x)
 	case f16:
 		for _, v := range x {
 			if v > maxFloat16 || v < -maxFloat16 {
@@ -42,6 +41,27 @@ func encode(to kind, x []float32) (data []byte, err error) {
 		data = appendQ8(nil, x)
 	}
 	return data, nil
+}
+
+// Round replaces x by the values that a file of one of Types would hold for it. x is a part of a tensor of the given shape, and
+// must begin at a multiple of 32 elements.
+func Round(weights string, shape []int, x []float32) {
+	switch kindOf(shape, weightTypes[weights].matrices) {
+	case f32:
+	case f16:
+		for i, v := range x {
+			x[i] = safetensors.FromFloat16(safetensors.ToFloat16(v))
+		}
+	case q8_0:
+		var block []byte
+		for ; len(x) > 0; x = x[32:] {
+			block = appendQ8(block[:0], x[:32])
+			d := safetensors.FromFloat16(binary.LittleEndian.Uint16(block))
+			for i, q := range block[2:] {
+				x[i] = d * float32(int8(q))
+			}
+		}
+	}
 }
 
 // appendQ8 quantizes x to Q8_0, in which each block of 32 values has a float16 scale.

@@ -42,6 +42,22 @@ func TestQuantization(t *testing.T) {
 	}
 }
 
+func TestRoundGivesTheValuesOfTheFile(t *testing.T) {
+	for name, w := range weightTypes {
+		x := make([]float32, 64)
+		for i := range x {
+			x[i] = float32(i-20) / 7
+		}
+
+		want := make([]float32, len(x))
+		decode(want, w.matrices, bytes.NewReader(must(encode(w.matrices, x))))
+		Round(name, []int{2, 32}, x)
+		if !slices.Equal(x, want) {
+			t.Errorf("%s: %v, want %v", name, x, want)
+		}
+	}
+}
+
 // makeModel copies a tiny model and a tokenizer that has fewer tokens than it.
 func makeModel(t *testing.T, model, tokenizer string, change func(config map[string]any)) string {
 	t.Helper()
@@ -101,6 +117,7 @@ func TestWrite(t *testing.T) {
 	}{
 		{"llama", "llama", "llama3", "f16", llama3Scaling, 1e-3}, {"mistral", "mistral", "qwen2", "f16", nil, 1e-3},
 		{"qwen2", "qwen2", "qwen2", "q8_0", nil, 2e-2}, {"qwen3", "qwen3", "qwen2", "f16", nil, 1e-3},
+		{"llama f32", "llama", "llama3", "f32", nil, 1e-7},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := makeModel(t, tt.model, tt.tokenizer, tt.change)

@@ -39,8 +39,6 @@ const norms = nn.AttentionNorm | nn.PostAttentionNorm | nn.QueryNorm | nn.KeyNor
 	nn.FinalNorm
 
 // tensors returns a GGUF tensor for each parameter of the model in dir. The values are not read until they are needed.
-// Two-dimensional tensors get the element type given by the argument matrices, or f16 if their rows cannot be
-// divided into whole quantization blocks. All other tensors are f32.
 func (c config) tensors(dir string, files *safetensors.Dir, matrices kind) (all []tensor, err error) {
 	params, err := model.ParamsIn(dir, model.Options{})
 	if err != nil {
@@ -62,15 +60,7 @@ func (c config) tensors(dir string, files *safetensors.Dir, matrices kind) (all 
 			t.name = fmt.Sprintf("blk.%d.%s", param.Unit.Layer, t.name)
 		}
 
-		switch {
-		case len(param.Shape) != 2:
-			t.kind = f32
-		case param.Shape[1]%blocks[matrices].numbers != 0:
-			t.kind = f16
-		default:
-			t.kind = matrices
-		}
-
+		t.kind = kindOf(param.Shape, matrices)
 		t.values = func() ([]float32, error) {
 			x := make([]float32, param.Size())
 			err := files.Float32(nameInFiles[param.Name], x)
@@ -79,6 +69,18 @@ func (c config) tensors(dir string, files *safetensors.Dir, matrices kind) (all 
 		all = append(all, t)
 	}
 	return all, nil
+}
+
+// kindOf returns a tensor's element type. Two-dimensional tensors get the type given by the argument matrices, or f16 if
+// their rows cannot be divided into whole quantization blocks. All other tensors are f32.
+func kindOf(shape []int, matrices kind) kind {
+	switch {
+	case len(shape) != 2:
+		return f32
+	case shape[1]%blocks[matrices].numbers != 0:
+		return f16
+	}
+	return matrices
 }
 
 // vector returns a one-dimensional float32 tensor with the given values.

@@ -20,14 +20,18 @@ import (
 	"carillon/internal/safetensors"
 )
 
-// Types lists the values that Options.Weights accepts.
-var Types = []string{"f16", "q8_0"}
+// Types lists the values that Options.Weights accepts, from the smallest file to the largest.
+var Types = []string{"q8_0", "f16", Exact}
+
+// Exact is the type that does not round.
+const Exact = "f32"
 
 // weightTypes maps each of Types to the type of the matrices, and to the value of general.file_type.
 var weightTypes = map[string]struct {
 	matrices kind
 	fileType int
 }{
+	Exact:  {matrices: f32, fileType: 0},
 	"f16":  {matrices: f16, fileType: 1},
 	"q8_0": {matrices: q8_0, fileType: 7},
 }
@@ -168,7 +172,7 @@ func write(m *metadata, dir, path string, o Options) error {
 
 	tensors, err := c.tensors(dir, base, weightTypes[o.Weights].matrices)
 	if err != nil {
-		return fmt.Errorf("%s: %w", dir, err)
+		return err
 	}
 
 	m.add("general.architecture", c.arch.name)
@@ -178,7 +182,7 @@ func write(m *metadata, dir, path string, o Options) error {
 	tensors = append(tensors, c.describeRopeScaling(m)...)
 	slices.SortFunc(tensors, func(a, b tensor) int { return strings.Compare(a.name, b.name) })
 	if err := describeTokenizer(m, dir, c.Vocab, o.Chat); err != nil {
-		return fmt.Errorf("%s: %w", dir, err)
+		return err
 	}
 
 	out, err := durable.Create(path, 0o644)

@@ -24,7 +24,8 @@ var essentials = [][]string{
 // extras are files that Push uploads although Carillon does not read them. They are for people, transformers,
 // llama.cpp and Ollama.
 var extras = []string{
-	CardFile, "LICENSE", "LICENSE.md", "LICENSE.txt", "sentencepiece.bpe.model", "model-f16.gguf", "model-q8_0.gguf", "Modelfile",
+	CardFile, "LICENSE", "LICENSE.md", "LICENSE.txt", "sentencepiece.bpe.model",
+	"model-f32.gguf", "model-f16.gguf", "model-q8_0.gguf", "Modelfile",
 }
 
 // filesToPush returns the files of the model, adapter or classifier in a directory, and the names of its other entries.

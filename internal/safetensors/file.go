@@ -274,6 +274,18 @@ func (d *Dir) Float32(name string, dst []float32) error {
 	return t.float32s(dst)
 }
 
+// Float32From is like Float32 for a part of a tensor: len(dst) elements in row-major order, from the element at.
+func (d *Dir) Float32From(name string, at int, dst []float32) error {
+	t, err := d.tensor(name)
+	if err != nil {
+		return err
+	}
+	if at < 0 || at+len(dst) > t.Size() {
+		return fmt.Errorf("tensor %q has %d elements, and no %d from element %d", name, t.Size(), len(dst), at)
+	}
+	return t.float32sFrom(at, dst)
+}
+
 // Row fills dst with one row of a matrix.
 func (d *Dir) Row(name string, row int, dst []float32) error {
 	t, err := d.tensor(name)

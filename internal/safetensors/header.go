@@ -60,6 +60,9 @@ func (t Info) Verbatim() Info {
 	return t
 }
 
+// IsVerbatim reports whether Verbatim has marked t.
+func (t Info) IsVerbatim() bool { return t.verbatim }
+
 // Size returns the number of elements.
 func (t Info) Size() int {
 	n := 1

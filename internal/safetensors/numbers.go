@@ -39,6 +39,31 @@ func (t Info) float32s(dst []float32) error {
 	return nil
 }
 
+// float32sFrom converts len(dst) of a tensor's elements, from the element at.
+func (t Info) float32sFrom(at int, dst []float32) error {
+	if t.parts == nil {
+		if err := t.checkHasValues(); err != nil {
+			return err
+		}
+
+		size := sizes[t.DType]
+		t.data = t.data[int64(at)*size:][:int64(len(dst))*size]
+		return t.float32s(dst)
+	}
+
+	for len(dst) > 0 {
+		size := t.parts[0].Size()
+		n := min(len(dst), size-at%size)
+		if err := t.parts[at/size].float32sFrom(at%size, dst[:n]); err != nil {
+			return err
+		}
+
+		at += n
+		dst = dst[n:]
+	}
+	return nil
+}
+
 // FromFloat16 widens an IEEE 754 binary16 number.
 func FromFloat16(h uint16) float32 {
 	sign := uint32(h>>15) << 31

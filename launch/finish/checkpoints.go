@@ -25,6 +25,13 @@ func (j Job) Export(ctx context.Context, dir string) (export.Result, error) {
 	if err != nil {
 		return export.Result{}, fmt.Errorf("export: %w", err)
 	}
+
+	if note := result.Precision.Note(); note != "" {
+		j.Env.Note(note)
+	}
+	if warning := result.Precision.Warning(); warning != "" {
+		j.Run.Warn(j.Env, warning)
+	}
 	return result, nil
 }
 

@@ -68,7 +68,7 @@ func tuneAndMerge(t *testing.T, dir string) string {
 
 	for _, args := range [][]string{
 		{"train", "recipes/assistant.yaml", "--nodes", "1", "--set", "max_steps=4", "--out", out},
-		{"export", out, "--out", merged, "--format", "gguf"},
+		{"export", out, "--out", merged, "--format", "gguf", "--dtype", "q8_0"},
 	} {
 		cmd := testtool.Command(t, exe, args...)
 		cmd.Dir = "../.." // The recipe's paths are relative to the repository's root.

@@ -116,7 +116,7 @@ func TestPooledClassifiersAgree(t *testing.T) {
 				baseline = metrics.Untuned
 				start = "base_model=" + r.Export
 				forms = append(forms, t.TempDir())
-				must(export.ScaleModel(forms[1], p.Spec.BaseModel, r.Export, 1))
+				must(export.ScaleModel(forms[1], p.Spec.BaseModel, r.Export, 1, export.MergeOptions{}))
 			}
 
 			for _, form := range forms {

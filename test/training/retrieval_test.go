@@ -81,7 +81,7 @@ func TestEmbeddersAndRerankersAgree(t *testing.T) {
 				forms[0] = t.TempDir()
 				// The second export replaces the first.
 				for range 2 {
-					must(export.ScaleModel(forms[0], recipe.Spec().BaseModel, r.Export, 1))
+					must(export.ScaleModel(forms[0], recipe.Spec().BaseModel, r.Export, 1, export.MergeOptions{}))
 				}
 			}
 

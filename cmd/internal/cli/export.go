@@ -26,7 +26,7 @@ func exportCommand() *cobra.Command {
 		Use:   "export (MODEL | --store ADDRESS)",
 		Short: "Writes a model for transformers, vLLM, llama.cpp or Ollama",
 		Example: `  carillon export runs/chats --format merged --out merged
-  carillon export runs/chats --format gguf --dtype q8_0
+  carillon export runs/chats --format gguf
   carillon export --store s3://bucket/team --job chats --out adapter`,
 		Long: `It prints the SHA-256 of the weights in safetensors, also for gguf. A run without a result is exported from its checkpoint.
 The formats are:
@@ -35,10 +35,13 @@ The formats are:
   merged  a Hugging Face model, with a LoRA, DoRA or IA3 adapter in its weights
   gguf    the same, with a file for llama.cpp and a Modelfile for Ollama
 
-Merged weights keep the base model's type. Rounding to bfloat16 can undo much of a short run;
---dtype float32 keeps all of it. With gguf, the merged weights are float32, and the GGUF file is
-made from them. An adapter that was trained on a quantized base is merged into the quantized
-values, and stored as floats.
+Rounding can undo much of a short run, so the default type keeps nine tenths of what training has
+changed: for merged, the base model's type or else float32; for gguf, the smallest of q8_0, f16
+and f32 that does. A --dtype that may lose more gets a warning. With gguf, an adapter is
+merged in float32, and the GGUF file is made from that. An adapter that was trained on a quantized
+base is merged into the quantized values, and stored as floats.
+
+An export replaces an earlier one, unless a file in its directory has been added or changed.
 
 --scale 0.5 writes the model halfway between the base model and the result, which has forgotten
 less and learned less. A new head stays as it was trained.` + aboutModels,
@@ -49,7 +52,7 @@ less and learned less. A new head stays as it was trained.` + aboutModels,
 	flags := cmd.Flags()
 	flags.StringVar((*string)(&f.options.Format), "format", string(carillon.Native), "`name` of the format: native, merged or gguf")
 	flags.StringVar(&f.options.Dtype, "dtype", "",
-		"`type` of the weights: float32, float16 or bfloat16; for gguf, f16 or q8_0 (its default)")
+		"`type` of the weights: float32, float16 or bfloat16; for gguf, q8_0, f16 or f32 (default: one that keeps the training)")
 	flags.StringVarP(&f.options.Out, "out", "o", "", "`directory` to create (default: one in the run's directory)")
 	flags.Float64Var(&f.scale, "scale", 1, "`fraction` of the weight update to keep, from 0 to 1")
 	baseFlag(cmd, &f.options.Base)

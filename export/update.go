@@ -1,0 +1,202 @@
+package export
+
+import (
+	"errors"
+	"runtime/debug"
+	"slices"
+
+	"carillon/internal/safetensors"
+)
+
+// update is the difference between the weights that an export writes and those that training has started from.
+type update struct {
+	tensors []safetensors.Info
+	value   func(t safetensors.Info, dst []float32) error // gives a tensor's trained values, before any rounding
+
+	baseDir  string // "" if the base model is unknown
+	baseBits int    // the bits to which it was quantized in training, or 0
+	fromZero bool   // there is no base model, so the update is all of each weight
+}
+
+// errBaseUnknown is why the update of a full model without its base model cannot be measured.
+var errBaseUnknown = errors.New("the model that it was trained from is unknown, or not on this machine")
+
+// chunkSize is the number of values that are compared at a time. It is a multiple of the block size of every quantization.
+const chunkSize = 1 << 14
+
+// lostIn estimates, for each type, the share of the update that rounding to it loses. It holds one tensor at a time.
+func (u update) lostIn(types []weightType) (lost []float64, err error) {
+	defer debug.FreeOSMemory() // The caller allocates a buffer of the same size next.
+
+	base, err := u.openBase()
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, base.close()) }()
+
+	tallies := make([]tally, len(types))
+	var trained []float32
+	before := make([]float32, chunkSize)
+	rounded := make([]float32, chunkSize)
+
+	for _, t := range u.tensors {
+		readBefore, err := base.reader(t)
+		if err != nil {
+			return nil, err
+		}
+		if readBefore == nil {
+			continue
+		}
+
+		trained = slices.Grow(trained[:0], t.Size())[:t.Size()]
+		if err := u.value(t, trained); err != nil {
+			return nil, err
+		}
+
+		sums := make([]roundingSums, len(types))
+		for at := 0; at < len(trained); at += chunkSize {
+			after := trained[at:min(at+chunkSize, len(trained))]
+			if err := readBefore(at, before[:len(after)]); err != nil {
+				return nil, err
+			}
+
+			for i, w := range types {
+				if w.round != nil {
+					copy(rounded, after)
+					w.round(t, rounded[:len(after)])
+					sums[i].add(before, after, rounded)
+				}
+			}
+		}
+
+		for i := range tallies {
+			tallies[i].add(sums[i])
+		}
+	}
+
+	for _, t := range tallies {
+		lost = append(lost, t.lost())
+	}
+	return lost, nil
+}
+
+// roundingSums compares an update d = after - before with its rounding error e = rounded - after.
+type roundingSums struct {
+	update  float64 // d·d
+	noise   float64 // e·e
+	undone  float64 // -e·d
+	changed int     // the number of elements of d that are not 0
+}
+
+// add adds the elements of after. The explicit conversions prevent fused multiply-adds, so that all machines choose alike.
+func (s *roundingSums) add(before, after, rounded []float32) {
+	for i, x := range after {
+		d := float64(x) - float64(before[i])
+		e := float64(rounded[i]) - float64(x)
+
+		s.update += float64(d * d)
+		s.noise += float64(e * e)
+		s.undone -= float64(e * d)
+		if d != 0 {
+			s.changed++
+		}
+	}
+}
+
+// lost returns the share of the gain that rounding loses, in the worse of two simple cases. Early in training, the loss falls in
+// proportion to the step along d, and rounding takes back -e·d / d·d of that step. At a minimum with the same curvature in all
+// directions, the loss rises by e·e / d·d of what it had fallen.
+func (s roundingSums) lost() float64 {
+	if s.changed == 0 {
+		return 0
+	}
+
+	share := max(s.undone, s.noise) / s.update
+	if !(share < 1) { // It is NaN or infinite if a value is too large for the type.
+		return 1
+	}
+	return share
+}
+
+// tally combines the sums of a model's tensors.
+type tally struct {
+	whole    roundingSums
+	weighted float64 // the sum of each tensor's lost share, times its number of changed elements
+}
+
+func (t *tally) add(s roundingSums) {
+	t.whole.update += s.update
+	t.whole.noise += s.noise
+	t.whole.undone += s.undone
+	t.whole.changed += s.changed
+	t.weighted += float64(s.lost() * float64(s.changed))
+}
+
+// lost returns the larger of two shares. That of the whole model includes the noise in tensors that training has not changed. The
+// mean over the tensors shows if a few large changes, such as the rows of new tokens, hide the loss of many small ones.
+func (t tally) lost() float64 {
+	return max(t.whole.lost(), t.weighted/float64(max(t.whole.changed, 1)))
+}
+
+// startingWeights are the weights that training has started from.
+type startingWeights struct {
+	frozenBase
+	files *safetensors.Dir // nil if the weights count as zeros
+}
+
+func (u update) openBase() (w startingWeights, err error) {
+	if u.fromZero {
+		return w, nil
+	}
+	if u.baseDir == "" {
+		return w, errBaseUnknown
+	}
+
+	if w.frozenBase, err = readFrozenBase(u.baseDir, u.baseBits); err != nil {
+		return w, err
+	}
+	w.files, err = safetensors.OpenDir(u.baseDir)
+	return w, err
+}
+
+func (w startingWeights) close() error {
+	if w.files == nil {
+		return nil
+	}
+	return w.files.Close()
+}
+
+// reader returns a function that reads the starting values of a tensor, from the element at. It returns nil for a tensor that is
+// only copied, and for a new head, whose rounding error is tiny beside its values.
+func (w startingWeights) reader(t safetensors.Info) (func(at int, dst []float32) error, error) {
+	if t.IsVerbatim() {
+		return nil, nil
+	}
+	if w.files == nil {
+		return func(_ int, dst []float32) error {
+			clear(dst)
+			return nil
+		}, nil
+	}
+
+	inBase, err := counterpart(w.files, w.traits, t)
+	if err != nil {
+		return nil, err
+	}
+	if inBase == "" {
+		return nil, nil
+	}
+
+	name := w.traits.ParamName(t.Name)
+	return func(at int, dst []float32) error {
+		if err := w.files.Float32From(inBase, at, dst); err != nil {
+			return err
+		}
+
+		w.quantize(name, dst)
+		if w.traits.Tied && name == w.traits.LMHead+".weight" {
+			foldTiedScale(dst, w.traits.HeadScale)
+		}
+		return nil
+	}, nil
+}
