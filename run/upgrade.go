@@ -1,6 +1,7 @@
 package run
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -40,7 +41,8 @@ func (r *Run) RecordUpgrades(upgrades []job.Upgrade) {
 	}
 
 	for _, u := range upgrades {
-		forks = append(forks, Fork{Parent: r.Dir, Step: u.Step, FromProgram: u.From, ToProgram: u.To})
+		from := cmp.Or(u.From, r.FirstProgram()) // A cluster does not know which version has submitted a job.
+		forks = append(forks, Fork{Parent: r.Dir, Step: u.Step, FromProgram: from, ToProgram: u.To})
 	}
 	r.Lineage.Forks = forks
 }

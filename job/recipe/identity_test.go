@@ -24,7 +24,7 @@ func whole(t *testing.T) job.Spec {
 	return parsed(t, string(text))
 }
 
-// If this fails, saved jobs can no longer be resumed. A new key must have omitempty and keep the old behavior at its zero
+// If this fails, saved jobs continue only with an upgrade. A new key must have omitempty and keep the old behavior at its zero
 // value, or be outside the identity. If an old key has changed its meaning, raise IdentityFormat and say so in the changelog.
 func TestIdentityStaysTheSame(t *testing.T) {
 	s := whole(t)

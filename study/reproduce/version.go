@@ -2,6 +2,7 @@ package reproduce
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,7 +52,7 @@ func stepsOfOtherVersions(r *run.Run) (all []Steps, _ error) {
 	first := spec.Fork.Step + 1
 	for _, u := range spec.Upgrades {
 		if u.Step >= first || r.IsFitted() {
-			all = append(all, Steps{First: first, Last: u.Step, Program: u.From})
+			all = append(all, Steps{First: first, Last: u.Step, Program: cmp.Or(u.From, r.FirstProgram())})
 			first = u.Step + 1
 		}
 	}

@@ -193,6 +193,12 @@ func (s *sweep) loadProgress() error {
 			s.Path(progressFile)))
 	}
 
+	for _, row := range saved {
+		for i := range row.Rungs {
+			s.Adopt(&row.Rungs[i].Score)
+		}
+	}
+
 	s.table.Rows = saved
 	return nil
 }

@@ -64,6 +64,7 @@ func (s *Series) claim(current record) error {
 	}
 
 	s.id = earlier.ID
+	s.isOfOtherVersion = earlier.IdentityFormat != current.IdentityFormat
 	return nil
 }
 

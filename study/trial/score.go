@@ -76,16 +76,15 @@ func (s Score) CompareLoss(other Score) int {
 // CheckComparable returns an error if two scores were not measured alike, and so cannot be ranked by the metric.
 func (s Score) CheckComparable(other Score, m metrics.Metric) error {
 	isPerToken := m.Key == metrics.Loss || m.Key == metrics.Perplexity
+	differs := func(a, b string) bool { return a != b && a != "" && b != "" } // A stored score may lack a hash (Series.Adopt).
 
 	switch {
-	case s.Fingerprint == eval.Fingerprint{} || other.Fingerprint == eval.Fingerprint{}:
-		return nil // An earlier program has stored the score. Its series has the same examples.
-	case s.Fingerprint.Records != other.Fingerprint.Records:
+	case differs(s.Fingerprint.Records, other.Fingerprint.Records):
 		return fmt.Errorf("they are measured on different records (%d and %d), so their scores cannot be compared",
 			s.Examples, other.Examples)
-	case s.Fingerprint.Scoring != other.Fingerprint.Scoring:
+	case differs(s.Fingerprint.Scoring, other.Fingerprint.Scoring):
 		return errors.New("they are scored with different losses or graders, so their scores cannot be compared")
-	case isPerToken && s.Fingerprint.Tokens != other.Fingerprint.Tokens:
+	case isPerToken && differs(s.Fingerprint.Tokens, other.Fingerprint.Tokens):
 		return fmt.Errorf("their losses are measured on different tokens, and cannot be compared: choose a metric such as %s or %s",
 			metrics.RougeL, metrics.BitsPerByte)
 	}

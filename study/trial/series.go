@@ -45,6 +45,8 @@ type Series struct {
 	user   run.Env      // the caller's environment
 	env    carillon.Env // the trials' environment, which drops repetitive events
 
+	isOfOtherVersion bool // another version of Carillon may have begun the series
+
 	untuned map[string]*carillon.Result // cached evaluations of the base model before fine-tuning
 	queue   []*queuedJob                // the upcoming jobs, which are submitted to a cluster in advance
 }

@@ -38,6 +38,14 @@ func withEarlierDefaults(ctx context.Context, env carillon.Env, p *carillon.Plan
 	return carillon.NewPlan(ctx, quiet(env, p.Report().Warnings()), kept)
 }
 
+// Adopt prepares a score that the series has stored for a comparison with new ones. Another version may hash the same scoring
+// differently, and all trials of a series share theirs.
+func (s *Series) Adopt(score *Score) {
+	if s.isOfOtherVersion {
+		score.Fingerprint.Scoring = ""
+	}
+}
+
 // planJob plans the job of a recipe, with its data. If another version has begun the job, it keeps its settings.
 func (s *Series) planJob(ctx context.Context, r carillon.Recipe) (*carillon.Plan, error) {
 	var saved job.Spec

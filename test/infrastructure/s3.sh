@@ -38,6 +38,10 @@ carillon train tiny.yaml --store "$store" --out result --nodes 2 --drill kill=n2
 carillon checkpoints check --store "$store" --job tiny >checkpoints.log 2>&1
 check_hash result
 
+(cd "$REPO/test/upgrade" && upgrade.test -test.v -test.run=InABucket -program /run/bin/carillon) >upgrade.log
+grep -q 'PASS: TestAStoppedRunContinuesInABucket/' upgrade.log
+ok "the stopped runs of earlier commits continue"
+
 wait $storetest
 grep -q 'PASS: TestS3/http/' storetest.log
 ok "the server meets the requirements"

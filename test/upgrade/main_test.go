@@ -4,6 +4,7 @@ package upgrade
 
 import (
 	"bytes"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -18,7 +19,13 @@ import (
 var program string
 
 func TestMain(m *testing.M) {
+	flag.StringVar(&program, "program", "", "path of today's program (default: build it)")
 	testtool.Overlap(3)
+	flag.Parse()
+
+	if program != "" {
+		os.Exit(m.Run())
+	}
 
 	dir, err := os.MkdirTemp("", "carillon-upgrade-")
 	if err != nil {
