@@ -133,9 +133,12 @@ var (
 	ErrAlreadyLaunched = launch.ErrAlreadyLaunched
 	// ErrHasCheckpoint means that the job already has a checkpoint with the same settings, but the plan does not resume it.
 	ErrHasCheckpoint = launch.ErrHasCheckpoint
+	// ErrStarted means that a job with the same name and settings has saved nothing yet and may be running, but the plan does not
+	// resume it.
+	ErrStarted = launch.ErrStarted
 	// ErrDirInUse means that the output directory contains another run.
 	ErrDirInUse = launch.ErrDirInUse
-	// ErrNameInUse means that the store has a checkpoint of another job with this name.
+	// ErrNameInUse means that the store has another job with this name.
 	ErrNameInUse = launch.ErrNameInUse
 	// ErrNoRun means that there is no run to resume.
 	ErrNoRun = launch.ErrNoRun

@@ -3,7 +3,6 @@ package checkpoint
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -41,7 +40,7 @@ func largeCheckpoint(chunks int, generation, step uint64) testCheckpoint {
 		Step:       step,
 		Digest:     objstore.SHA256(state),
 		Size:       int64(len(state)),
-		Spec:       json.RawMessage(`{"seed":1}`),
+		Spec:       job.Spec{Seed: 1}.Encode(),
 	}
 	for i, r := range Ranges(m.Size) {
 		m.Chunks = append(m.Chunks, Chunk{i, objstore.SHA256(state[r.From:r.To]), r.To - r.From})
@@ -242,7 +241,7 @@ func TestWhatPruneKeeps(t *testing.T) {
 		{"the last", KeepPolicy{Last: 1}, at(0, 50, stored[5]), []string{"0-10", "0-20", "0-25", "0-30", "0-40"}},
 		{"three", KeepPolicy{Last: 3}, at(0, 50, stored[5]), []string{"0-10", "0-20", "0-25"}},
 		{"every 20th", KeepPolicy{Last: 1, Every: 20}, at(0, 50, stored[5]), []string{"0-10", "0-25", "0-30"}},
-		{"pinned", KeepPolicy{Last: 1, Pinned: []string{Name(0, 10)}}, at(0, 50, stored[5]), []string{"0-20", "0-25", "0-30", "0-40"}},
+		{"pinned", KeepPolicy{Last: 1, pinned: []string{Name(0, 10)}}, at(0, 50, stored[5]), []string{"0-20", "0-25", "0-30", "0-40"}},
 		{"nothing above HEAD", KeepPolicy{Last: 1}, at(0, 30, stored[3]), []string{"0-10", "0-20", "0-25"}},
 		{
 			"not the one that HEAD was restored to", KeepPolicy{Last: 1}, at(1, 20, stored[1]),

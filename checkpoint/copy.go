@@ -16,7 +16,7 @@ import (
 // continue from it. The caller may have changed what m says about the job, such as its identity. If m names a best
 // checkpoint, the copy names that of the same step in the job.
 func Copy(ctx context.Context, src objstore.Store, m Manifest, dst objstore.Store, id job.ID) error {
-	head, err := Claim(ctx, dst, id, Head{Ledger: "copy", Term: 1})
+	head, err := Claim(ctx, dst, id, Head{Ledger: "copy", Identity: m.Identity, Term: 1})
 	if err != nil {
 		return err
 	}

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"strings"
 
 	"carillon/job"
 	"carillon/objstore"
@@ -31,12 +30,14 @@ var ErrDamagedHead error = damagedError("HEAD is damaged")
 type Head struct {
 	Version     int    `json:"version"`
 	Ledger      string `json:"ledger,omitempty"`         // id of the ledger that has claimed the job
+	Identity    string `json:"identity,omitempty"`       // the manifest's, or else that of the job that has claimed the name; may be unknown
 	Incarnation uint64 `json:"incarnation"`              // increases when a different ledger claims the job, and with each rollback
 	Term        uint64 `json:"term"`                     // Raft term of the leader that wrote HEAD
 	Generation  uint64 `json:"generation"`               // number of rollbacks so far
 	Step        uint64 `json:"step"`                     // step of the checkpoint
 	Manifest    string `json:"manifest"`                 // object key of the manifest; "" if nothing is saved yet
 	EvalDue     bool   `json:"evaluation_due,omitempty"` // the checkpoint was saved before its evaluation had finished
+	Untested    bool   `json:"untested,omitempty"`       // the checkpoint was saved before all devices had passed their test
 	Nonce       string `json:"nonce"`                    // random value by which a writer recognizes its own write
 }
 
@@ -158,46 +159,9 @@ func moveHead(ctx context.Context, store objstore.Store, id job.ID, update func(
 	}
 }
 
-// LedgerID returns the ID of a ledger in a series, in which each replaces those with lower numbers. series is random, and has no dot.
-func LedgerID(series string, number int) string { return fmt.Sprintf("%s.%010d", series, number) }
-
-// supersedes reports whether the ledger a comes after b in the same series.
-func supersedes(a, b string) bool {
-	seriesA, numberA, _ := strings.Cut(a, ".")
-	seriesB, numberB, _ := strings.Cut(b, ".")
-	return seriesA == seriesB && numberA > numberB
-}
-
-// Claim takes over a job's HEAD for the ledger claimant.Ledger, so that leaders of other ledgers get ErrDeposed from
-// now on. It sets HEAD's incarnation to one more than the maximum of the old incarnation and claimant.Incarnation.
-// HEAD still points to the same checkpoint, in a generation of at least claimant.Generation.
-//
-// If the ledger already owns HEAD, Claim changes nothing. It then returns ErrDeposed if HEAD was written in a later
-// term than claimant.Term. It also returns ErrDeposed if HEAD belongs to a later ledger of the same series (see LedgerID).
-func Claim(ctx context.Context, store objstore.Store, id job.ID, claimant Head) (Head, error) {
-	return moveHead(ctx, store, id, func(current Head) (Head, error) {
-		if claimant.Ledger != "" && current.Ledger == claimant.Ledger {
-			if current.Term > claimant.Term {
-				return current, fmt.Errorf("claim HEAD at %v in term %d: %w", current, claimant.Term, ErrDeposed)
-			}
-			return current, nil
-		}
-
-		if supersedes(current.Ledger, claimant.Ledger) {
-			return current, fmt.Errorf("claim HEAD for ledger %s, which %s has replaced: %w", claimant.Ledger, current.Ledger, ErrDeposed)
-		}
-
-		current.Incarnation = max(current.Incarnation, claimant.Incarnation) + 1
-		current.Generation = max(current.Generation, claimant.Generation)
-		current.Ledger = claimant.Ledger
-		current.Term = claimant.Term
-		return current, nil
-	})
-}
-
 // Commit makes m the newest checkpoint of its job. It checks that all chunks are stored, stores the manifest, and
-// moves HEAD to it. The argument leader identifies the caller by Ledger, Incarnation and Term; its other fields
-// are ignored.
+// moves HEAD to it. The argument leader identifies the caller by Ledger, Incarnation and Term, and sets Untested;
+// its other fields are ignored.
 //
 // The error is a *MissingError if chunks are missing, and ErrDeposed or ErrOutdated if m must not become HEAD.
 // Committing the same checkpoint again is not an error, even in a later term.
@@ -210,6 +174,7 @@ func Commit(ctx context.Context, store objstore.Store, leader Head, m Manifest) 
 	}
 
 	next := leader
+	next.Identity = m.Identity
 	next.Generation = m.Generation
 	next.Step = m.Step
 	next.Manifest = key

@@ -38,6 +38,7 @@ type Manifest struct {
 	Digest      string `json:"digest"`     // hash of the training state and its history, SHA-256 in hex
 	Hashes
 
+	Steps     uint64          `json:"steps,omitempty"`          // the job's total number of steps; 0 if it is unknown
 	Updates   uint64          `json:"updates,omitempty"`        // number of optimizer updates
 	Spec      json.RawMessage `json:"spec,omitempty"`           // the job's settings, an encoded job.Spec
 	Params    []Param         `json:"params,omitempty"`         // the trainable parameters in the order of the encoded state, if known

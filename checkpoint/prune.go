@@ -1,7 +1,9 @@
 package checkpoint
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,13 +13,15 @@ import (
 	"carillon/objstore"
 )
 
-// KeepPolicy says which checkpoints Prune keeps. Regardless of the policy, Prune keeps the checkpoint that HEAD
-// points to, and all newer ones.
+// KeepPolicy says which checkpoints the user wants to keep. Regardless of the policy, Prune keeps those that the job needs:
+// the one that HEAD points to and all newer ones, the pinned ones, the best one, and those that are read after training.
 type KeepPolicy struct {
-	Last   int               // number of newest checkpoints to keep, including HEAD's; 0 keeps all
-	Every  uint64            // keep checkpoints whose step is a multiple of this; 0: ignored
-	Step   func(uint64) bool // reports whether to keep the checkpoints of a step; may be nil
-	Pinned []string          // names to keep; Prune adds the pins in the store and the best checkpoint
+	Last  int    // number of newest checkpoints to keep, including HEAD's; 0 keeps all
+	Every uint64 // keep checkpoints whose step is a multiple of this; 0: ignored
+
+	// Prune takes these from the store, so that all its callers follow one rule.
+	isReadLater func(step uint64) bool // may be nil
+	pinned      []string               // names
 }
 
 // Prune removes the checkpoints that are older than HEAD and not protected by the policy. It also removes the chunks
@@ -34,7 +38,7 @@ func Prune(ctx context.Context, store objstore.Store, id job.ID, keep KeepPolicy
 		return err
 	}
 
-	if keep, err = keep.withPins(ctx, store, id, head); err != nil {
+	if keep, err = keep.withNeeds(ctx, store, id, head); err != nil {
 		return err
 	}
 
@@ -72,10 +76,9 @@ func Prune(ctx context.Context, store objstore.Store, id job.ID, keep KeepPolicy
 	return nil
 }
 
-// withPins returns k with more names in Pinned: the checkpoints that are pinned in the store, and the job's best one.
-func (k KeepPolicy) withPins(ctx context.Context, store objstore.Store, id job.ID, head Head) (KeepPolicy, error) {
-	pins, err := Pins(ctx, store, id)
-	if err != nil {
+// withNeeds returns k, extended to the checkpoints that the job needs (cluster/PROTOCOL.md#pruning-has-one-rule).
+func (k KeepPolicy) withNeeds(ctx context.Context, store objstore.Store, id job.ID, head Head) (_ KeepPolicy, err error) {
+	if k.pinned, err = Pins(ctx, store, id); err != nil {
 		return k, err
 	}
 	if head.Manifest == "" {
@@ -86,12 +89,34 @@ func (k KeepPolicy) withPins(ctx context.Context, store objstore.Store, id job.I
 	if err != nil {
 		return k, fmt.Errorf("prune: the checkpoint that HEAD names: %w", err)
 	}
+	if k.isReadLater, err = m.readLater(); err != nil {
+		return k, fmt.Errorf("prune: %w", err)
+	}
 
 	if m.BestSoFar != nil && m.BestSoFar.Name != "" {
-		pins = append(pins, m.BestSoFar.Name)
+		k.pinned = append(k.pinned, m.BestSoFar.Name)
 	}
-	k.Pinned = slices.Concat(k.Pinned, pins)
+
+	// If a device fails its test, HEAD's checkpoint is discarded, and the job needs the previous one.
+	if head.Untested && k.Last == 1 {
+		k.Last = 2
+	}
 	return k, nil
+}
+
+// readLater returns a function that reports whether m's job may read the checkpoint of a step after training.
+func (m Manifest) readLater() (func(step uint64) bool, error) {
+	var spec job.Spec
+	if len(m.Spec) > 0 {
+		if err := json.Unmarshal(m.Spec, &spec); err != nil {
+			return nil, fmt.Errorf("manifest: spec: %w", err)
+		}
+	}
+
+	// The steps at which forgetting is measured follow from the job's length. If that is unknown, they may be any.
+	steps := cmp.Or(m.Steps, uint64(spec.MaxSteps))
+	mayWatchAny := steps == 0 && len(spec.Watched()) > 0 && !spec.NodesWatch()
+	return func(step uint64) bool { return mayWatchAny || spec.KeepsState(step, steps) }, nil
 }
 
 // removable returns the checkpoints to remove. Both the argument and the result are sorted from oldest to newest.
@@ -123,10 +148,10 @@ func (k KeepPolicy) protects(c *storedCheckpoint, newer int) bool {
 		return true
 	case k.Every > 0 && c.step%k.Every == 0:
 		return true
-	case k.Step != nil && k.Step(c.step):
+	case k.isReadLater != nil && k.isReadLater(c.step):
 		return true
 	}
-	return slices.Contains(k.Pinned, Name(c.generation, c.step))
+	return slices.Contains(k.pinned, Name(c.generation, c.step))
 }
 
 // remove removes a checkpoint, the manifest first, so that no manifest names a missing

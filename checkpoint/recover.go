@@ -1,6 +1,7 @@
 package checkpoint
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -155,7 +156,7 @@ func rebuildHead(ctx context.Context, store objstore.Store, tag string, m Manife
 		return err
 	}
 
-	head := Head{Version: Version, Step: m.Step, Manifest: m.key, EvalDue: m.EvalDue, Nonce: newNonce()}
+	head := Head{Version: Version, Identity: m.Identity, Step: m.Step, Manifest: m.key, EvalDue: m.EvalDue, Nonce: newNonce()}
 	for _, c := range stored {
 		head.Generation = max(head.Generation, c.generation+1)
 	}
@@ -181,7 +182,7 @@ func rebuildHead(ctx context.Context, store objstore.Store, tag string, m Manife
 // fails if HEAD has changed since. If m turns out to have been pruned in the meantime, restoreFrom undoes the move
 // and returns an error.
 func restoreFrom(ctx context.Context, store objstore.Store, previous Head, m Manifest) error {
-	moved, err := replaceHead(ctx, store, m.Job, previous, Head{Step: m.Step, Manifest: m.key, EvalDue: m.EvalDue})
+	moved, err := replaceHead(ctx, store, m.Job, previous, Head{Identity: m.Identity, Step: m.Step, Manifest: m.key, EvalDue: m.EvalDue})
 	if err != nil {
 		return err
 	}
@@ -206,6 +207,7 @@ func replaceHead(ctx context.Context, store objstore.Store, id job.ID, previous,
 
 		return Head{
 			Ledger:      now.Ledger,
+			Identity:    cmp.Or(target.Identity, now.Identity),
 			Incarnation: now.Incarnation + 1,
 			Term:        now.Term,
 			Generation:  now.Generation + 1,

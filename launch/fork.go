@@ -156,6 +156,7 @@ func (t *training) manifestForFork(m checkpoint.Manifest) checkpoint.Manifest {
 	m.Identity = t.run.Identity
 	m.DataHash = t.run.DataSHA256
 	m.Spec = t.spec.Encode()
+	m.Steps = t.spec.TotalSteps(t.data.train)
 	m.DeviceSettings = t.deviceSettings
 
 	fork := t.spec.Fork

@@ -119,7 +119,7 @@ func (h Hosts) train(ctx context.Context, t *training) error {
 	err = h.run(ctx, mon, cluster)
 
 	lacksCoordinators := errors.Is(err, ssh.ErrStoppedEarly) || errors.Is(err, ssh.ErrNoQuorum)
-	isOver := mon.status.State.HasEnded() || lacksCoordinators
+	isOver := mon.status.State.HasEnded() || lacksCoordinators || errors.Is(err, errLostJob)
 	t.inCluster = cluster.Halt() && !isOver
 	if t.inCluster {
 		cluster.Detach()
@@ -133,7 +133,8 @@ func (h Hosts) train(ctx context.Context, t *training) error {
 	isAbandoned := errors.Is(err, ErrStillRunning)
 	if lacksCoordinators || isAbandoned {
 		claimant := checkpoint.Head{Ledger: cluster.NextLedgerID()}
-		if _, err := checkpoint.Claim(context.WithoutCancel(ctx), t.store, t.run.Job, claimant); err != nil {
+		_, err := checkpoint.Reclaim(context.WithoutCancel(ctx), t.store, t.run.Job, claimant, claimant.Ledger)
+		if err != nil && !errors.Is(err, checkpoint.ErrDeposed) {
 			t.env.Note("if old coordinators return, they may continue the job: " + err.Error())
 		}
 	}
@@ -213,6 +214,13 @@ func (h Hosts) run(ctx context.Context, mon *monitor, cluster *ssh.Cluster) erro
 	needs := memory.NewPlan(t.plan.Spec, t.plan.Base)
 	needs.Nodes = t.spec.MinNodes
 	info.Scheduling.Memory = needs.ForNodes()
+
+	// This is the only time that a launch takes the job from another. It comes last, so that a launch that cannot start ends nothing.
+	if !isLive {
+		if err := checkpoint.Reserve(ctx, t.store, t.run.Job, cluster.Series(), t.run.Identity); err != nil {
+			return err
+		}
+	}
 
 	if err := cluster.Submit(ctx, info); err != nil {
 		return err
@@ -328,6 +336,7 @@ func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err err
 		Port:          cmp.Or(h.Port, wire.HubPort),
 		MaxWait:       cmp.Or(h.MaxWait, DefaultMaxWait),
 		HasEnded:      t.hasEnded,
+		CheckOwner:    t.checkOwner,
 		LogDir:        t.run.Path(run.LogDir),
 		Note:          t.env.Note,
 		Progress:      t.env.Progress,

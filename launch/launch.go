@@ -271,9 +271,9 @@ func (t *training) lockDir() error {
 	return nil
 }
 
-// claimDir checks that this run may use the output directory. It rejects a directory in which a job of another name
-// has trained. If a job of the same name has left an exported model there, the callback mayReplace decides whether it
-// may be overwritten. For a resumed run, claimDir also copies the original recipe from the earlier run.json.
+// claimDir checks that this run may use the output directory. If the run there has trained, or may be running, it must have this
+// job's name, and the callback mayReplace decides whether it may be overwritten. For a resumed run, claimDir also copies the
+// original recipe from the earlier run.json.
 func (t *training) claimDir(mayReplace func(earlier *run.Run) bool) error {
 	if !run.Is(t.run.Dir) {
 		return nil
@@ -285,9 +285,8 @@ func (t *training) claimDir(mayReplace func(earlier *run.Run) bool) error {
 		return fmt.Errorf("%w; choose another output_dir, or remove it", err)
 	}
 
-	hasResult := earlier.Export != ""
-	holdsOtherJob := earlier.Job != t.run.Job && earlier.HasTrained()
-	if holdsOtherJob || (hasResult && !mayReplace(earlier)) {
+	isInUse := earlier.HasTrained() || mayRunElsewhere(earlier)
+	if isInUse && (earlier.Job != t.run.Job || !mayReplace(earlier)) {
 		return job.BadInput(fmt.Errorf("%s %w, job %s with method %s; choose another output_dir, or remove it",
 			t.run.Dir, ErrDirInUse, earlier.Job, earlier.Method))
 	}

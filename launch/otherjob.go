@@ -12,9 +12,9 @@ import (
 	"carillon/run"
 )
 
-// ErrNameInUse is in the chain of the error if the store has a checkpoint with a new job's name, but other settings
-// or another base model. If the store is in the output directory, the error is ErrDirInUse instead.
-var ErrNameInUse = errors.New("already holds a checkpoint of another job with this name")
+// ErrNameInUse is in the chain of the error if the store has a job with a new job's name, but other settings
+// or another base model. If its checkpoints are in the output directory, the error is ErrDirInUse instead.
+var ErrNameInUse = errors.New("already holds another job with this name")
 
 // hasCheckpointError explains why a new job cannot start where the checkpoint m is. It advises resuming only if the
 // checkpoint has the job's settings, because resuming would fail otherwise.

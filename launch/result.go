@@ -23,6 +23,7 @@ func (mon *monitor) export(ctx context.Context) error {
 	r.Steps = end.Step
 	r.NotReproducible = mon.status.Mixed
 	mon.recordCheckpoint(afterStop(ctx))
+	mon.warnOfGaps(afterStop(ctx))
 	if err := mon.addMetrics(); err != nil {
 		return err
 	}
@@ -56,6 +57,18 @@ func (mon *monitor) export(ctx context.Context) error {
 	r.Seconds = time.Since(mon.startTime).Seconds()
 	mon.recordValidation(e)
 	return nil
+}
+
+// warnOfGaps says which checkpoints of save_steps the job has failed to save, and why.
+func (t *training) warnOfGaps(ctx context.Context) {
+	gaps, err := checkpoint.Gaps(ctx, t.store, t.run.Job)
+	if err != nil {
+		t.keepWarning("cannot read whether checkpoints are missing: " + err.Error())
+	}
+
+	for _, gap := range gaps {
+		t.keepWarning(gap.String())
+	}
 }
 
 // recordValidation records the validation loss of the exported checkpoint. If that checkpoint was chosen as the

@@ -231,16 +231,18 @@ var ErrHasCheckpoint = errors.New("already holds a checkpoint")
 func (t *training) findStartingPoint(ctx context.Context) error {
 	m, manifestErr := newestManifest(ctx, t.store, t.run.Job)
 	if errors.Is(manifestErr, objstore.ErrNotExist) {
-		if err := t.startFresh(); err != nil {
+		if err := t.startFresh(ctx); err != nil {
 			return err
 		}
 		return t.upgradeAtStart(ctx)
 	}
 
-	// The store has a checkpoint, so this may be a resumed job, which is allowed to overwrite the model that it exported
-	// earlier. Accept such a model in the output directory for now. If the plan does not resume that same job,
-	// startFromCheckpoint rejects it below.
-	if err := t.claimDir(func(*run.Run) bool { return true }); err != nil {
+	// The store has a checkpoint, so this may be a resumed job, which is allowed to overwrite its own run. If the plan does not
+	// resume that same job, it is rejected below, with a better error.
+	isResumed := func(earlier *run.Run) bool {
+		return manifestErr != nil || !t.plan.Resume || earlier.Identity == m.Identity
+	}
+	if err := t.claimDir(isResumed); err != nil {
 		return err
 	}
 	if manifestErr != nil {
@@ -251,9 +253,12 @@ func (t *training) findStartingPoint(ctx context.Context) error {
 	return t.startFromCheckpoint(ctx, m)
 }
 
-// startFresh prepares a job without a checkpoint. Such a job must not replace a model in the output directory.
-func (t *training) startFresh() error {
-	if err := t.claimDir(func(*run.Run) bool { return false }); err != nil {
+// startFresh prepares a job without a checkpoint.
+func (t *training) startFresh(ctx context.Context) error {
+	if err := t.claimDir(t.mayStartOver); err != nil {
+		return err
+	}
+	if err := t.claimName(ctx); err != nil {
 		return err
 	}
 

@@ -86,7 +86,10 @@ func (r Record) ExportsFullModel() bool {
 
 // HasTrained reports whether the run has completed a step or exported a result, which another job must not overwrite.
 func (r *Run) HasTrained() bool {
-	return r.Steps > 0 || r.Export != ""
+	// The record of a run that was killed, or has failed, may not have its steps.
+	metrics, err := os.Stat(r.Path(MetricsFile))
+	hasMetrics := err == nil && metrics.Size() > 0
+	return r.Steps > 0 || r.Export != "" || hasMetrics
 }
 
 // Is reports whether dir is the directory of a run.

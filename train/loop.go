@@ -299,6 +299,13 @@ func (t *Trainer) betweenSteps(ctx context.Context, mesh Mesh, r roster.Roster) 
 		return err
 	}
 
+	// This comes before the evaluation, which would otherwise count in the manifest of the earlier checkpoint.
+	if t.saving.isDue(t.saving.current(), t.replica.step()) {
+		if err := t.awaitCommit(ctx, t.saving.maySave); err != nil {
+			return err
+		}
+	}
+
 	if err := t.evaluateIfDue(ctx, mesh, r.Members[mesh.Rank()].Lanes); err != nil {
 		return err
 	}
@@ -314,6 +321,9 @@ func (t *Trainer) betweenSteps(ctx context.Context, mesh Mesh, r roster.Roster) 
 // each, and may run out of memory in that step.
 func (t *Trainer) saveFirst(ctx context.Context, mesh Mesh, r roster.Roster) error {
 	if err := t.betweenSteps(ctx, mesh, r); err != nil {
+		return err
+	}
+	if err := t.awaitCommit(ctx, t.saving.maySave); err != nil {
 		return err
 	}
 	if err := t.saving.saveAnyway(mesh.Rank(), mesh.Size()); err != nil {

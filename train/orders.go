@@ -49,6 +49,20 @@ func (t *Trainer) SetOrders(o Orders) {
 	t.drill.setOrders(o)
 }
 
+// LastSave returns the last step whose state was passed to the Saver, or 0.
+func (t *Trainer) LastSave() uint64 { return t.saving.current().savedLocally }
+
+// ExpectCommit says whether the checkpoints through a step are likely to be committed. The trainer assumes so until it is told
+// otherwise, and waits for each one of save_steps before it saves the next.
+func (t *Trainer) ExpectCommit(step uint64, isExpected bool) {
+	t.saving.mark(func(m *saveMarks) {
+		m.stalled = step
+		if isExpected {
+			m.stalled = 0
+		}
+	})
+}
+
 // Offer passes a roster from the ledger to the trainer, which ignores old and repeated
 // ones. A forced roster cancels the current all-reduce.
 func (t *Trainer) Offer(r roster.Roster) {

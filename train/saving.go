@@ -44,6 +44,7 @@ type saveMarks struct {
 	final        uint64 // the job's last step
 	saved        uint64 // step of the newest committed checkpoint (Orders.Saved)
 	savedLocally uint64 // the last step whose state the Saver got
+	stalled      uint64 // the checkpoints through this step are not waited for (Trainer.ExpectCommit)
 	saveFrom     uint64 // the leader asks rank 0 to announce a checkpoint of a step >= saveFrom
 	saveNow      uint64 // the leader wants an immediate checkpoint of a step >= saveNow
 	saveAfter    uint64 // the step for which rank 0 has announced a checkpoint
@@ -153,7 +154,7 @@ func (s *saving) isEvaluationStep(step uint64) bool {
 func isMultiple(step uint64, interval int) bool { return interval > 0 && step%uint64(interval) == 0 }
 
 // isNeeded reports whether the job requires the checkpoint of a step, because it is the last one or may be loaded
-// after training. Other checkpoints serve only to resume, so they may be skipped: a later one does just as well.
+// after training. Other checkpoints serve only to resume, so they may be skipped if they cannot be stored.
 func (s *saving) isNeeded(m saveMarks, step uint64) bool {
 	return step == m.final || s.isReadLater(step)
 }
@@ -165,8 +166,8 @@ func (s *saving) isReadLater(step uint64) bool {
 }
 
 // awaitsCommit reports whether a checkpoint that may be loaded after training is not committed yet. Until it is, no later state
-// may leave this node. The coordinators commit only the newest complete checkpoint, so they would skip this one if a later
-// checkpoint were complete earlier.
+// may leave this node. HEAD never goes back, so the coordinators would skip this checkpoint if a later
+// one were complete earlier.
 func (s *saving) awaitsCommit() bool {
 	step := s.replica.confirmedStep()
 	return s.current().saved < step && s.isReadLater(step)
@@ -189,6 +190,18 @@ func (s *saving) isSettled() bool {
 // isDue reports whether the job, the recipe or rank 0 asks for the checkpoint of a step.
 func (s *saving) isDue(m saveMarks, step uint64) bool {
 	return s.isNeeded(m, step) || step == m.saveAfter || isMultiple(step, s.spec.SaveSteps)
+}
+
+// maySave reports whether the current step may be saved without costing a checkpoint of save_steps. A later checkpoint could
+// overtake an earlier one that is not committed yet, or find no memory for its copy
+// (cluster/PROTOCOL.md#no-checkpoint-is-skipped-in-silence).
+func (s *saving) maySave() bool {
+	m := s.current()
+	step := s.replica.step()
+
+	isPending := m.savedLocally > max(m.saved, m.stalled) && m.savedLocally < step
+	isAskedFor := isMultiple(m.savedLocally, s.spec.SaveSteps) || isMultiple(step, s.spec.SaveSteps)
+	return !isPending || !isAskedFor
 }
 
 // shouldAnnounce reports whether the coordinators want a checkpoint of the step that starts now.

@@ -55,6 +55,8 @@ type leaderMemory struct {
 	saveNow       uint64    // All members are asked for an immediate checkpoint of a step >= saveNow.
 	lastNotice    time.Time // when a member with a large state was last asked to leave, as before a preemption
 
+	obstacle obstacle // why the nodes were last told not to wait for a checkpoint
+
 	rollback  lasting      // how long a rollback has been due, because a node computes wrong results
 	followers []job.NodeID // nodes that are applying the members' steps in order to join them
 	stopping  lasting      // how long the job has been stopping

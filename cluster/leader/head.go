@@ -9,6 +9,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/cluster/ledger"
 	"carillon/internal/errcode"
+	"carillon/internal/timeouts"
 	"carillon/objstore"
 )
 
@@ -116,12 +117,23 @@ func (w storeWorker) claimHead(ctx context.Context, j *ledger.Job) error {
 	// A roster's number is ordered first by incarnation, and must keep increasing when a job is resubmitted. Claim
 	// chooses a new incarnation above the claimant's, so pass it the incarnation of the job's last roster.
 	claimant := w.writer(j)
+	claimant.Identity = j.Info.Identity
 	claimant.Incarnation = uint64(max(j.Incarnation, j.Roster.Number.Incarnation))
 	if j.Incarnation > 0 {
 		claimant.Generation = j.Generation + 1 // A user has replaced a damaged HEAD, which rolls the job back.
 	}
 
-	head, err := checkpoint.Claim(ctx, w.l.cfg.Store, j.ID, claimant)
+	var head checkpoint.Head
+	if predecessor := w.predecessor(j); predecessor == "" {
+		head, err = checkpoint.Claim(ctx, w.l.cfg.Store, j.ID, claimant)
+	} else {
+		head, err = checkpoint.Reclaim(ctx, w.l.cfg.Store, j.ID, claimant, predecessor)
+	}
+
+	if errors.Is(err, checkpoint.ErrOtherJob) {
+		w.loseHead(err)
+		return nil
+	}
 	if errors.Is(err, checkpoint.ErrDeposed) && head.IsClaimedByOther(claimant.Ledger) {
 		return w.handleMovedHead(ctx, j, head)
 	}
@@ -129,6 +141,34 @@ func (w storeWorker) claimHead(ctx context.Context, j *ledger.Job) error {
 		return fmt.Errorf("claim the store: %w", err)
 	}
 	return w.followHead(ctx, j, "")
+}
+
+// predecessor returns the ledger whose work a claim continues. It is "" if the claim follows from a user's command, and so may take
+// the job from anyone (cluster/PROTOCOL.md#a-job-has-one-owner).
+func (w storeWorker) predecessor(j *ledger.Job) string {
+	// Launch submits its job to new coordinators by itself. The user's command has reserved the job for their series.
+	isLaunched := w.l.cfg.LedgerID != ""
+	if isLaunched || j.Incarnation > 0 {
+		return w.writer(j).Ledger
+	}
+	return j.RecoveredFrom
+}
+
+// releaseHead frees the name of a job that has ended without a checkpoint.
+func (w storeWorker) releaseHead(ctx context.Context) {
+	j := w.l.jobByID(w.id)
+	hasEnded := j != nil && w.isOf(j) && j.End != nil
+	if !hasEnded || j.Incarnation == 0 || w.remembered().savedStep > 0 {
+		return
+	}
+
+	// The coordinators of a local run are stopped as soon as their job has ended.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeouts.Keepalive)
+	defer cancel()
+
+	if err := checkpoint.Release(ctx, w.l.cfg.Store, j.ID, w.writer(j)); err != nil {
+		w.log.Warn("the job's name stays claimed in the store", "error", err)
+	}
 }
 
 // failIfOtherJob fails the job if the checkpoint m belongs to a different job with the same name

@@ -32,6 +32,8 @@ func (w storeWorker) run(ctx context.Context) {
 		return
 	}
 
+	defer w.releaseHead(ctx)
+
 	// The store retries a call for a minute, but the user is told of its first failure.
 	ctx = objstore.OnRetry(ctx, w.noteError)
 
@@ -120,7 +122,7 @@ func (w storeWorker) sync(ctx context.Context) error {
 	}
 }
 
-// completeCheckpoint returns the newest checkpoint that is fully uploaded and may be added to the ledger now, or nil.
+// completeCheckpoint returns the oldest checkpoint that is fully uploaded and may be added to the ledger now, or nil.
 func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
 	j := w.job()
 	w.l.mu.Lock()
@@ -131,20 +133,20 @@ func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
 	}
 
 	v := w.l.view(time.Now(), w.jobState, j)
-	complete := w.checkpoints.newest(func(p *pendingCheckpoint) bool { return p.isComplete() && v.isTestedOrExempt(p.step) })
-	if complete == nil {
-		return nil
-	}
-	if complete.evaluated && !canCommit(j, v.spec, complete.step) {
-		return nil
-	}
+	var oldest *ledger.Checkpoint
+	for _, p := range w.checkpoints {
+		isReady := p.isComplete() && v.isTestedOrExempt(p.step)
+		if !isReady || (p.evaluated && !canCommit(j, v.spec, p.step)) {
+			continue
+		}
 
-	next := complete.entry()
-	next.Replaces = j.LastCheckpoint != nil && j.LastCheckpoint.Step == next.Step
-	if !next.Follows(j.LastCheckpoint) {
-		return nil
+		next := p.entry()
+		next.Replaces = j.LastCheckpoint != nil && j.LastCheckpoint.Step == next.Step
+		if next.Follows(j.LastCheckpoint) && (oldest == nil || next.Step < oldest.Step) {
+			oldest = next
+		}
 	}
-	return next
+	return oldest
 }
 
 // commitNewest moves HEAD to the newest complete checkpoint of the ledger, and then deletes old checkpoints
@@ -158,7 +160,14 @@ func (w storeWorker) commitNewest(ctx context.Context) error {
 	}
 
 	began := time.Now()
-	head, err := checkpoint.Commit(ctx, w.l.cfg.Store, w.writer(j), manifestOf(j))
+	if err := w.recordGap(ctx, j); err != nil {
+		return err
+	}
+
+	writer := w.writer(j)
+	writer.Untested = !w.view(j).havePassed(j.LastCheckpoint.Step)
+
+	head, err := checkpoint.Commit(ctx, w.l.cfg.Store, writer, manifestOf(j))
 	if err != nil {
 		return w.handleCommitError(ctx, j, head, err)
 	}
@@ -235,19 +244,7 @@ func (w storeWorker) prune(ctx context.Context, j *ledger.Job) error {
 		return nil
 	}
 
-	keep := checkpoint.KeepPolicy{
-		Last: s.SaveTotalLimit,
-		Step: func(step uint64) bool { return s.KeepsState(step, j.Info.Steps) },
-	}
-	if !w.view(j).havePassed(j.LastCheckpoint.Step) {
-		// Not all members have checked their devices since the newest checkpoint's step. If a check fails, the new checkpoint
-		// is discarded, and the job needs the previous one.
-		keep.Last = max(2, keep.Last)
-	}
-	if name := j.BestSoFar.Name; name != "" {
-		keep.Pinned = []string{name}
-	}
-
+	keep := checkpoint.KeepPolicy{Last: s.SaveTotalLimit}
 	return checkpoint.Prune(ctx, w.l.cfg.Store, j.ID, keep, func(names []string) error {
 		if !w.l.propose(ctx, w.jobState, ledger.Entry{Remove: &ledger.Remove{Names: names}}) {
 			return errors.New("the ledger did not accept the removal of old checkpoints")
@@ -268,6 +265,7 @@ func manifestOf(j *ledger.Job) checkpoint.Manifest {
 		Incarnation: uint64(j.Incarnation),
 		Generation:  c.Generation,
 		Step:        c.Step,
+		Steps:       j.Info.Steps,
 		Digest:      c.Digest,
 		Spec:        j.Info.Spec,
 		Size:        c.Size,

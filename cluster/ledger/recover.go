@@ -76,10 +76,15 @@ func (s State) Recovered() State {
 
 	// Each job's HEAD records the ID and Raft term of the ledger that owns it. The new ledger's terms restart at 1,
 	// so under the old ID its writes to HEAD would be rejected as those of a deposed leader.
+	lost := s.ID
 	s.ID = rand.Text()
 
 	for _, old := range s.OpenJobs() {
 		j := *old
+		if j.Incarnation > 0 {
+			j.RecoveredFrom = lost
+		}
+
 		if j.IsCancelled() {
 			j.End = &End{Step: j.SavedStep(), Stopped: j.Stop.Reason}
 		} else {

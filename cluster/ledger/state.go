@@ -71,6 +71,9 @@ type Job struct {
 	Former          []job.NodeID   `json:"former,omitempty"` // the last maxFormer members of earlier rosters
 	History         []RosterChange `json:"history"`          // the last rosters of this submission, oldest first
 
+	// RecoveredFrom is the ID of the lost ledger that had claimed HEAD for this submission, or "".
+	RecoveredFrom string `json:"recovered_from,omitempty"`
+
 	// LastCheckpoint is the newest complete checkpoint, or nil. Its Chunks are empty if the ledger knows it only from
 	// reading the job's HEAD in the store.
 	LastCheckpoint *Checkpoint `json:"last_checkpoint"`
@@ -391,6 +394,7 @@ func (j *Job) reopen(e Entry) {
 
 	// Another ledger may have used the store in the meantime, so HEAD must be claimed again.
 	j.Incarnation = 0
+	j.RecoveredFrom = ""
 	j.Removed = nil
 	j.WentBack = ""
 

@@ -135,8 +135,21 @@ func (n *node) rosterLoop(ctx context.Context) {
 }
 
 func (n *node) sendHeartbeat(ctx context.Context) {
+	n.report.mu.Lock()
+	trainer := n.report.trainer
+	n.report.mu.Unlock()
+
+	// The reply can speak only for checkpoints that were begun before the heartbeat.
+	var lastSave uint64
+	if trainer != nil {
+		lastSave = trainer.LastSave()
+	}
+
 	hb := n.newHeartbeat()
 	reply, err := n.Control.SendHeartbeat(ctx, hb)
+	if trainer != nil {
+		trainer.ExpectCommit(lastSave, err == nil && reply.Saving)
+	}
 	if err != nil {
 		// There may be no leader. Nothing is lost, because the next heartbeat reports everything again.
 		n.noteUnanswered()

@@ -43,6 +43,9 @@ type Config struct {
 	// HasEnded reports whether the store shows that the job has ended. The hosts may have cleaned up while this machine slept.
 	HasEnded func(context.Context) bool
 
+	// CheckOwner returns an error if the store shows that the job was taken from the given series of ledgers.
+	CheckOwner func(ctx context.Context, series string) error
+
 	LogDir string       // local directory for the logs of the hosts
 	Note   func(string) // receives messages for the user
 
@@ -256,6 +259,9 @@ func (c *Cluster) AwaitReplacement() {
 		}
 	}
 }
+
+// Series returns the series of the cluster's ledgers (see checkpoint.LedgerID).
+func (c *Cluster) Series() string { return c.loop.state.Instance.Series }
 
 // NextLedgerID returns the ID of the ledger that would replace the current one. Call it after Halt.
 func (c *Cluster) NextLedgerID() string {

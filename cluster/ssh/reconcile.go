@@ -92,6 +92,9 @@ func (l *loop) reconcile(ctx context.Context) error {
 
 	leader := l.askLeader(ctx, timeout)
 	if leader == nil {
+		if err := l.checkOwner(ctx); err != nil {
+			return err
+		}
 		if err := l.lookForLeader(ctx, isSubmitted, isStopping); err != nil {
 			return err
 		}
@@ -126,6 +129,19 @@ func (l *loop) reconcile(ctx context.Context) error {
 		return err
 	}
 	return l.startVisits(ctx, leader)
+}
+
+// checkOwner returns an error if another launch has taken the job. A leader notices that by itself.
+func (l *loop) checkOwner(ctx context.Context) error {
+	var hasJob bool
+	l.shared.locked(func() { hasJob = l.shared.info != nil })
+	if !hasJob {
+		return nil
+	}
+
+	asking, cancel := context.WithTimeout(ctx, timeouts.Keepalive)
+	defer cancel()
+	return l.cfg.CheckOwner(asking, l.state.Instance.Series)
 }
 
 // checkAnyHost returns an error if neither a leader nor any host has answered this process. Later, the loop waits for hosts.

@@ -169,6 +169,10 @@ type NodeReply struct {
 	// a self-test of their devices. The node must run the test if it has any untested step up to this one.
 	TestThrough uint64 `json:"test_through,omitempty"`
 
+	// Saving says that a checkpoint is on its way to being committed. If it is false, the node must not wait for those that it
+	// had begun to save when it sent the heartbeat.
+	Saving bool `json:"saving,omitempty"`
+
 	// Stop tells the node to drop its step or evaluation, and to save the last finished state.
 	Stop bool `json:"stop,omitempty"`
 

@@ -55,6 +55,12 @@ func (b *bucket) latest(id job.ID) checkpoint.Manifest {
 	return m
 }
 
+// head returns a job's HEAD, or the zero HEAD if there is none.
+func (b *bucket) head(id job.ID) checkpoint.Head {
+	head, _, _ := checkpoint.ReadHead(context.Background(), b.Mem, id)
+	return head
+}
+
 // keys lists the objects with a prefix.
 func (b *bucket) keys(prefix string) (keys []string) {
 	_ = b.List(context.Background(), prefix, func(key string) error {
@@ -138,7 +144,7 @@ func (c connection) CompareAndSwap(ctx context.Context, key, old string, value [
 			return err
 		}
 
-		c.b.w.judge.sawHead(before, value)
+		c.b.w.judge.sawHead(key, before, value)
 		return nil
 	})
 	return tag, err
@@ -149,5 +155,8 @@ func (c connection) List(ctx context.Context, prefix string, fn func(string) err
 }
 
 func (c connection) Remove(ctx context.Context, key string) error {
-	return c.call(ctx, func() error { return c.b.Remove(ctx, key) })
+	return c.call(ctx, func() error {
+		c.b.w.judge.sawRemoval(key)
+		return c.b.Remove(ctx, key)
+	})
 }

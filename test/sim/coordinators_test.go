@@ -30,6 +30,7 @@ type coordinators struct {
 
 	mu       sync.Mutex // guards the fields below
 	dir      string
+	ledgerID string // see leader.Config
 	all      []*coordinator
 	controls []*control
 	state    ledger.State
@@ -81,6 +82,7 @@ func (g *coordinators) start(i int) {
 		Store:     g.w.bucket.open(c.Process, new(atomic.Bool)),
 		Permanent: g.permanent,
 		MaxWait:   g.maxWait,
+		LedgerID:  g.ledgerID,
 		StoreAddr: "bucket",
 		OutputDir: filepath.Join(g.dir, name),
 		Kill:      c.kill,

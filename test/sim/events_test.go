@@ -100,6 +100,16 @@ var userEvents = []event{
 		l.judge.excuse(name, append(sharedName, "is damaged")...)
 		l.laptops.Go(func() { l.trainLocally(name, r, keys) })
 	}},
+	{name: "a user resumes the running job on a laptop", happen: func(l *life, _ *machine) {
+		if j := l.cluster.current(); j != nil {
+			l.disturb()
+			l.judge.excuse(j.ID, append(sharedName, "is damaged")...)
+			l.laptops.Go(func() { l.trainLocally(j.ID, recipeOf[j.Info.Identity], "save_steps: 5\n") })
+		}
+	}},
+	{name: "a user prunes a job's checkpoints", happen: func(l *life, _ *machine) {
+		l.prune(l.someJob())
+	}},
 	{name: "a user changes a priority", happen: func(l *life, _ *machine) {
 		l.update(l.someJob(), ledger.Update{Priority: new(l.random.IntN(3) - 1)})
 	}},

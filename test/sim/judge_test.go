@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"maps"
+	"path"
 	"reflect"
 	"slices"
 	"strings"
@@ -38,6 +39,8 @@ type judge struct {
 	reported    map[uint64]train.Record       // the last record of each step
 	complete    map[state]bool                // checkpoints that a ledger has recorded
 	committed   map[state]checkpoint.Manifest // checkpoints that HEAD has pointed to
+	hasOwned    map[owner]bool                // series of ledgers from which a job was taken
+	commands    map[owner]int                 // commands of users that no claim has followed yet
 	quarantined map[string]bool               // names of the quarantined machines
 	shares      shares
 	progressAt  map[job.ID]time.Time // when each job last made a step or changed its phase
@@ -67,6 +70,8 @@ func newJudge(w *world) *judge {
 		reported:    map[uint64]train.Record{},
 		complete:    map[state]bool{},
 		committed:   map[state]checkpoint.Manifest{},
+		hasOwned:    map[owner]bool{},
+		commands:    map[owner]int{},
 		quarantined: map[string]bool{},
 		shares:      shares{devices: map[string]int{}},
 		progressAt:  map[job.ID]time.Time{},
@@ -247,7 +252,7 @@ func resultOf(m checkpoint.Manifest) result {
 }
 
 // sawHead checks a move of HEAD by the rules for checkpoints (cluster/PROTOCOL.md#rules-for-checkpoints).
-func (j *judge) sawHead(oldValue, value []byte) {
+func (j *judge) sawHead(key string, oldValue, value []byte) {
 	var old, head checkpoint.Head
 	_ = json.Unmarshal(oldValue, &old) // oldValue is empty for a job's first HEAD.
 	_ = json.Unmarshal(value, &head)
@@ -258,9 +263,13 @@ func (j *judge) sawHead(oldValue, value []byte) {
 		j.w.errorf("HEAD went back from %v to %v", old, head)
 	}
 
+	name := job.ID(path.Dir(key))
+	j.checkOwner(name, old, head)
+
 	movedForward := head.Manifest != old.Manifest && head.Manifest != "" && head.Generation == old.Generation
 	if movedForward {
 		j.checkCommit(head.Manifest)
+		j.checkGap(name, old, head)
 	}
 }
 

@@ -275,8 +275,8 @@ func (l *life) settle() {
 // finish resumes the job that the store holds under a name.
 func (l *life) finish(name job.ID) {
 	r := l.submitted[name]
-	if m := l.bucket.latest(name); m.Identity != "" {
-		r = recipeOf[m.Identity]
+	if identity := l.bucket.head(name).Identity; identity != "" {
+		r = recipeOf[identity]
 	}
 
 	if l.submit(name, r, "") != nil {

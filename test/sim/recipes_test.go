@@ -63,6 +63,10 @@ var (
 		name: "early stopping",
 		keys: "method: full\nmax_steps: 40\neval_steps: 3\nload_best_model_at_end: true\nearly_stopping_patience: 3\n",
 	}
+	scored = &toyJob{
+		name: "chosen by a score",
+		keys: "method: lora\nmax_steps: 19\neval_steps: 4\nload_best_model_at_end: true\nmetric_for_best_model: exact_match\n",
+	}
 	streamed       = &toyJob{name: "streamed", keys: "method: full\nbf16: true\nmax_steps: 24\neval_steps: 7\n"}
 	sharded        = &toyJob{name: "sharded", keys: shardedKeys}
 	shardedPatient = &toyJob{name: "sharded, with early stopping", keys: shardedKeys + "early_stopping_patience: 2\n"}
@@ -79,7 +83,7 @@ var (
 	}
 
 	// Lives use only the shortest recipes.
-	shortest = []*toyJob{plain, bucketed, best, patient, gathered, streamed, sharded, sharded, shardedPatient, forked}
+	shortest = []*toyJob{plain, bucketed, best, scored, patient, gathered, streamed, sharded, sharded, shardedPatient, forked}
 	recipes  = append(slices.Compact(slices.Clone(shortest)), long, wide)
 )
 

@@ -263,6 +263,9 @@ func TestJobRefusesTheCheckpointOfAnother(t *testing.T) {
 			w.mustSubmit("first", plain, "")
 			w.mustSubmit("a", plain, "")
 			w.trainLocally("a", other, "")
+			if other == bucketed {
+				w.forgetIdentity("a")
+			}
 			before, _, _ := checkpoint.ReadHead(w.ctx, w.bucket.Mem, "a")
 
 			w.addMachine()

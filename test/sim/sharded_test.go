@@ -358,8 +358,9 @@ func TestTheStateIsOnTheHostDuringAJoin(t *testing.T) {
 
 func TestAWriteBackWaitsForTheUpload(t *testing.T) {
 	scenario(t, setup{pace: usual.pace, large: true}, func(w *world) {
+		// A checkpoint of save_steps would be committed before the next write-back, so these follow a timer.
 		w.bucket.delay.Store(int64(2 * time.Second))
-		w.train(sharded, 1, onDevices+"save_steps: 1\n", 1)
+		w.train(sharded, 1, onDevices+"save_steps: 0\nsave_minutes: 0.001\n", 1)
 		w.awaitEnd("a", time.Hour)
 		w.checkResult("a", sharded)
 	})

@@ -37,12 +37,13 @@ func (g *coordinators) submit(info wire.JobInfo) error {
 // submit submits a job to the cluster, or resumes it.
 func (w *world) submit(name job.ID, r *toyJob, otherKeys string) error {
 	w.note("submit %s: %s %s", name, r.name, strings.Fields(otherKeys))
-	if m := w.bucket.latest(name); m.Identity != "" && recipeOf[m.Identity] != r {
-		w.judge.excuse(name, sharedName...)
+	if identity := w.bucket.head(name).Identity; identity != "" && recipeOf[identity] != r {
+		w.judge.excuse(name, append(sharedName, forkHasNoStart)...)
 	}
 
 	info := r.submission(name, otherKeys)
 	w.inherit(info, r)
+	w.judge.sawCommand(name, w.cluster.ledger().ID)
 	return w.cluster.submit(info)
 }
 
@@ -65,6 +66,7 @@ func (w *world) inherit(info wire.JobInfo, r *toyJob) {
 	m, _ := checkpoint.Latest(w.ctx, &r.parent.store, "a")
 	m.Identity = info.Identity
 	m.Spec = info.Spec
+	m.Steps = info.Steps
 	m.Eval = nil
 
 	// It may fail if a job on a laptop saves under this name meanwhile.

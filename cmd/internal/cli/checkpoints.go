@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -76,11 +77,17 @@ type checkpointRow struct {
 func (f *storeFlags) listCommand() *cobra.Command {
 	cmd := f.verb("list RUN", "Lists a job's checkpoints",
 		"Lists a job's checkpoints: name, step, size, validation loss, and which of them are the newest\n"+
-			"(the one that HEAD names), the best and pinned.",
+			"(the one that HEAD names), the best and pinned. It also says which ones the job has failed to save.",
 		func(cmd *cobra.Command, s objstore.Store, id job.ID, _ string) error {
 			// The readable checkpoints are printed even if others are damaged.
 			all, damage := listCheckpoints(cmd.Context(), s, id)
-			return errors.Join(printResult(cmd, all, aligned(printCheckpoints, all)), damage)
+			err := errors.Join(printResult(cmd, all, aligned(printCheckpoints, all)), damage)
+
+			gaps, gapsErr := checkpoint.Gaps(cmd.Context(), s, id)
+			for _, gap := range gaps {
+				cmd.PrintErrln(gap)
+			}
+			return cmp.Or(err, gapsErr)
 		})
 	jsonFlag(cmd)
 	return cmd
@@ -203,8 +210,9 @@ func (f *storeFlags) pruneCommand() *cobra.Command {
 	var dryRun bool
 	cmd := f.verb("prune RUN", "Removes old checkpoints",
 		`Removes old checkpoints, and the remains of unfinished ones. The newest (--keep-last), the best
-and the pinned ones stay. A running job prunes by itself (save_total_limit); this command is
-safe at the same time.`, func(cmd *cobra.Command, s objstore.Store, id job.ID, _ string) error {
+and the pinned ones stay, and so do those that the job scores after training. A running job
+prunes by the same rule (save_total_limit); this command is safe at the same time.`,
+		func(cmd *cobra.Command, s objstore.Store, id job.ID, _ string) error {
 			if keep.Last < 1 {
 				return usage(cmd, "--keep-last %d: expected a positive integer", keep.Last)
 			}

@@ -43,6 +43,7 @@ var hints = []struct {
 	text    string
 }{
 	{wraps(carillon.ErrHasCheckpoint), "--resume continues it"},
+	{wraps(carillon.ErrStarted), "--resume takes it over, and --name gives another name"},
 	{wraps(trial.ErrDirNotEmpty), "--out names another, and a sweep continues with --resume"},
 	{wraps(carillon.ErrDirInUse), "--out names another"},
 	{wraps(carillon.ErrNameInUse), "--name sets it"},
