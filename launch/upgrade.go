@@ -12,6 +12,7 @@ import (
 	"carillon/job/recipe"
 	"carillon/objstore"
 	"carillon/run"
+	"carillon/train"
 )
 
 // A job that another version of Carillon has begun continues with its settings, its tokenized data and its identity. Only its spec
@@ -61,10 +62,26 @@ func (t *training) upgradeAt(m checkpoint.Manifest) error {
 	}
 
 	hasStepsLeft := t.data == nil || !t.isLast(m)
-	if u.Step == m.Step && hasStepsLeft {
-		t.env.Note(u.String())
+	if u.Step != m.Step || !hasStepsLeft {
+		return nil
 	}
-	return nil
+
+	t.env.Note(u.String())
+	return t.discardMetricsAfter(u.Step)
+}
+
+// discardMetricsAfter removes the lines of steps that the earlier version has not saved. This one repeats them, maybe with other bits.
+func (t *training) discardMetricsAfter(step uint64) error {
+	curve, err := t.run.Curve()
+	if err != nil {
+		return err
+	}
+
+	firstUnsaved := slices.IndexFunc(curve, func(m train.Metrics) bool { return m.Step > step })
+	if firstUnsaved < 0 {
+		return nil
+	}
+	return writeMetrics(t.run.Path(run.MetricsFile), curve[:firstUnsaved])
 }
 
 // upgradeAtStart prepares a job of another version that has no checkpoint. If its tokenized data is gone, it begins as a new job.

@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -67,6 +68,16 @@ func (p *project) curve(name string) []train.Metrics {
 		p.t.Fatal(err)
 	}
 	return steps
+}
+
+func (p *project) read(name string) []byte {
+	p.t.Helper()
+
+	content, err := os.ReadFile(p.path(name))
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	return content
 }
 
 // hashFiles returns the hash of each file in some of the project's directories.
@@ -141,7 +152,7 @@ func TestReadingChangesNothing(t *testing.T) {
 func checkContinues(t *testing.T, p *project, name string, flags ...string) {
 	stopped := p.openRun(name)
 	isUpgrade := needsUpgrade(t, stopped)
-	earlierSteps := p.curve(name + "/metrics.jsonl")
+	earlierSteps := p.curve(name + "/metrics.jsonl")[:stopped.Steps]
 
 	_, messages := p.run(resuming(append([]string{"train", name}, flags...)...)...)
 	if says := strings.Contains(messages, "the job began under carillon "+stopped.FirstProgram()); says != isUpgrade {
@@ -198,6 +209,12 @@ func TestAStoppedRunContinues(t *testing.T) {
 	eachProject(t, func(t *testing.T, p *project) {
 		stopped := p.openRun("lora")
 		isUpgrade := needsUpgrade(t, stopped)
+
+		// A kill leaves the lines of steps that were not saved.
+		lines := slices.Collect(bytes.Lines(p.read("curves/lora.jsonl")))
+		if err := os.WriteFile(p.path("lora/metrics.jsonl"), slices.Concat(lines[:stopped.Steps+5]...), 0o644); err != nil {
+			t.Fatal(err)
+		}
 		checkContinues(t, p, "lora")
 
 		// Reproducing needs the checkpoint of the upgrade, which pruning must have kept.
