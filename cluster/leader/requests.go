@@ -98,7 +98,14 @@ func (l *Leader) Submit(u User, info wire.JobInfo) error {
 		DeviceSettings: info.DeviceSettings,
 		Scheduling:     info.Scheduling,
 	}
-	return l.open(u, "submit", info.ID, s)
+	if err := l.open(u, "submit", info.ID, s); err != nil {
+		return err
+	}
+
+	if s.Upgrades {
+		return discardMetricsAfter(l.metricsPath(existing), existing.SavedStep())
+	}
+	return nil
 }
 
 // open adds a submission to the ledger.

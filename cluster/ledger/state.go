@@ -130,7 +130,7 @@ func (s *State) Apply(e Entry) error {
 	}
 	e.Clock = next.Clock
 
-	needsBackup := e.Action != "" || e.Redeem != nil || e.Strike != nil || e.End != nil
+	needsBackup := e.Action != "" || e.Redeem != nil || e.Strike != nil || e.Claim != nil || e.End != nil
 	if needsBackup {
 		next.Revision++
 	}

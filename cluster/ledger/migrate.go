@@ -10,6 +10,8 @@ const (
 	oldestVersion = 4
 	// recordedStrikesVersion is the first version with State.RecordedStrikes.
 	recordedStrikesVersion = 8
+	// claimBackupVersion is the first version in which a claim raises State.Revision.
+	claimBackupVersion = 9
 )
 
 // decodeAnyState parses a snapshot of this version or an earlier one. Each version has only added fields, whose zero values mean what
@@ -35,5 +37,8 @@ func (s *State) undoLaterRules(e Entry, before *State) {
 	isFromLog := e.Version != 0
 	if isFromLog && e.Version < recordedStrikesVersion {
 		s.RecordedStrikes = before.RecordedStrikes
+	}
+	if isFromLog && e.Version < claimBackupVersion && e.Claim != nil {
+		s.Revision = before.Revision
 	}
 }

@@ -43,3 +43,21 @@ func TestAnEarlierLogGivesTheStateOfItsSnapshot(t *testing.T) {
 		}
 	}
 }
+
+// A recovered ledger must know which jobs it has claimed, or it would take them back from a new owner.
+func TestAClaimAsksForABackupSinceVersion9(t *testing.T) {
+	for version, want := range map[int]uint64{8: 0, 9: 1} {
+		var s State
+		if err := s.Apply(Entry{Job: "j", Submit: &Submit{ID: "s"}}); err != nil {
+			t.Fatal(err)
+		}
+
+		before := s.Revision
+		if err := s.Apply(Entry{Version: version, Job: "j", Claim: &Claim{Incarnation: 1}}); err != nil {
+			t.Fatal(err)
+		}
+		if got := s.Revision - before; got != want {
+			t.Errorf("a claim of version %d raises the revision by %d, want %d", version, got, want)
+		}
+	}
+}
