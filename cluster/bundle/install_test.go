@@ -44,7 +44,7 @@ func TestInstallKeepsWhatTheOperatorHadEditedUnderAnEarlierUnit(t *testing.T) {
 
 	const edit = "FLAGS=--devices cuda:0,1\n"
 	write(root+"/etc/systemd/system/carillon-node.service", "EnvironmentFile=/etc/carillon/node.env\n")
-	write(root+"/etc/carillon/node.env", "KEY=writes\n"+edit)
+	write(root+"/etc/carillon/node.env", "KEY=expired\n"+edit)
 
 	for _, credentials := range []string{"KEY=writes\n", "KEY=rotated\n"} {
 		write("hosts/gpu1/node.env", credentials)
