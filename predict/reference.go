@@ -97,7 +97,7 @@ func WriteHashes(dir string, why error) error { return Reference{NoProbes: why.E
 
 func (r Reference) write(dir string) (err error) {
 	r.Version = exportdir.RecordVersion
-	if r.Files, err = exportdir.HashFiles(dir); err != nil {
+	if r.Files, err = exportdir.HashExport(dir); err != nil {
 		return err
 	}
 

@@ -1,6 +1,7 @@
 package exportdir
 
 import (
+	"errors"
 	"maps"
 	"os"
 	"path/filepath"
@@ -128,5 +129,23 @@ func TestOldCopiesAreRemovedOnceTheyAreIdle(t *testing.T) {
 	replace(t, filepath.Join(parent, "out"), Model, "")
 	if got, want := testtool.NamesIn(t, parent), []string{".out-20240101", ".out-987654321", "out"}; !slices.Equal(got, want) {
 		t.Errorf("%q is there, want %q", got, want)
+	}
+}
+
+// The probes are recorded after the evaluation, which may end hours after the export has appeared.
+func TestRecordingAgainDoesNotAdoptTheUsersFiles(t *testing.T) {
+	out := filepath.Join(t.TempDir(), "out")
+	fill := func(dir string) error { return os.WriteFile(filepath.Join(dir, string(Model)), []byte("{}"), 0o644) }
+	if err := Write(out, Model, fill); err != nil {
+		t.Fatal(err)
+	}
+
+	own := filepath.Join(out, "own.gguf")
+	if err := errors.Join(os.WriteFile(own, nil, 0o644), Record(out)); err != nil {
+		t.Fatal(err)
+	}
+
+	if err := Write(out, Model, fill); err == nil || !strings.Contains(err.Error(), "own.gguf was not written by an export") {
+		t.Errorf("exporting again: %v", err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"carillon/internal/bounded"
 )
 
-// Programs up to commit e17c5020 wrote verify.json only after they had evaluated an export, and did not lock their temporary
+// Earlier programs wrote verify.json only after they had evaluated an export, and did not lock their temporary
 // directories. This file recognizes what they left if they were stopped before that, so that such a run can be resumed.
 
 // oldCompanions are the files that those programs wrote beside the weights of an adapter or a model.
@@ -80,7 +80,7 @@ const oldCopyIdle = time.Hour
 // it has a verify.json. Errors are ignored, because they do not affect the export.
 func removeOldCopies(out string) {
 	out = filepath.Clean(out)
-	isCopy := regexp.MustCompile(`^\.(checkpoint|` + regexp.QuoteMeta(strings.ToValidUTF8(filepath.Base(out), "")) + `)-\d{6,10}$`)
+	isCopy := regexp.MustCompile(`^\.(checkpoint|` + regexp.QuoteMeta(strings.ToValidUTF8(filepath.Base(out), "")) + `)-\d{9,10}$`)
 
 	entries, _ := os.ReadDir(filepath.Dir(out))
 	for _, e := range entries {

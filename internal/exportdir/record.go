@@ -28,15 +28,52 @@ type record struct {
 	NoProbes string            `json:"no_probes"`
 }
 
-// Record writes a verify.json with the hashes of the files in dir, and no probes.
+// Record writes a verify.json with the hashes of the export in dir, and no probes.
 func Record(dir string) error {
-	files, err := HashFiles(dir)
+	files, err := HashExport(dir)
 	if err != nil {
 		return err
 	}
 
 	r := record{Version: RecordVersion, Files: files, NoProbes: "the export has not run the model"}
 	return durable.WriteJSON(filepath.Join(dir, hub.ReferenceFile), r, 0o644)
+}
+
+// HashExport is HashFiles for the files that Carillon has written. If dir has a record, it hashes only those that may have been amended
+// since. What a user has added or edited in the meantime thus does not become part of the export.
+func HashExport(dir string) (map[string]string, error) {
+	r, err := readRecord(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return HashFiles(dir)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	sums := map[string]string{}
+	maps.Copy(sums, r.Files)
+	for _, name := range amended {
+		sum, err := filesystem.HashFile(filepath.Join(dir, name), sha256.New())
+		if errors.Is(err, fs.ErrNotExist) || name == hub.ReferenceFile {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		sums[name] = sum
+	}
+	return sums, nil
+}
+
+func readRecord(dir string) (r record, _ error) {
+	text, err := bounded.ReadFile(filepath.Join(dir, hub.ReferenceFile), bounded.Config)
+	if err != nil {
+		return r, err
+	}
+	if err := json.Unmarshal(text, &r); err != nil {
+		return r, fmt.Errorf("%s: %w", hub.ReferenceFile, err)
+	}
+	return r, nil
 }
 
 // HashFiles returns the SHA-256 of each file below dir, by its path. It skips verify.json itself, and hidden
@@ -91,17 +128,12 @@ func checkRecorded(dir string, kind Kind, files listing) error {
 		}
 	}
 
-	text, err := bounded.ReadFile(filepath.Join(dir, hub.ReferenceFile), bounded.Config)
+	r, err := readRecord(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return checkOldExport(dir, kind, names)
 	}
 	if err != nil {
 		return err
-	}
-
-	var r record
-	if err := json.Unmarshal(text, &r); err != nil {
-		return fmt.Errorf("%s: %w", hub.ReferenceFile, err)
 	}
 	if r.Files[string(kind)] == "" {
 		return fmt.Errorf("an export of another kind, without %s", kind)
