@@ -30,7 +30,10 @@ type record struct {
 	Spec           job.Spec `json:"spec"`
 	BaseSHA256     string   `json:"base_sha256"`
 	ExamplesSHA256 string   `json:"examples_sha256"`
-	IdentityFormat int      `json:"identity_format,omitempty"` // recipe.IdentityFormat of the program that has begun the series
+
+	// These describe the program that has begun the series: its version, and its recipe.IdentityFormat.
+	Program        string `json:"program,omitempty"`
+	IdentityFormat int    `json:"identity_format,omitempty"`
 }
 
 // ErrDirNotEmpty means that the output directory contains files, and Open cannot resume from them.
@@ -64,7 +67,7 @@ func (s *Series) claim(current record) error {
 	}
 
 	s.id = earlier.ID
-	s.isOfOtherVersion = earlier.IdentityFormat != current.IdentityFormat
+	s.isOfOtherVersion = earlier.isOfOtherVersion()
 	return nil
 }
 

@@ -76,7 +76,7 @@ func (s Score) CompareLoss(other Score) int {
 // CheckComparable returns an error if two scores were not measured alike, and so cannot be ranked by the metric.
 func (s Score) CheckComparable(other Score, m metrics.Metric) error {
 	isPerToken := m.Key == metrics.Loss || m.Key == metrics.Perplexity
-	differs := func(a, b string) bool { return a != b && a != "" && b != "" } // A stored score may lack a hash (Series.Adopt).
+	differs := func(a, b string) bool { return a != b && a != "" && b != "" } // Another version's score may lack a hash.
 
 	switch {
 	case differs(s.Fingerprint.Records, other.Fingerprint.Records):

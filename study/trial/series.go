@@ -14,6 +14,7 @@ import (
 
 	"carillon"
 	"carillon/eval"
+	"carillon/internal/version"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/rng"
@@ -91,6 +92,7 @@ func Open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, d
 		Spec:           p.Spec,
 		BaseSHA256:     fmt.Sprintf("%x", baseHash),
 		ExamplesSHA256: hashes.Examples,
+		Program:        version.Program(),
 		IdentityFormat: recipe.IdentityFormat,
 	})
 	return s, err

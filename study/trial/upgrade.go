@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"carillon"
-	"carillon/job"
+	"carillon/internal/version"
 	"carillon/job/recipe"
 	"carillon/plan"
 )
@@ -14,12 +14,16 @@ import (
 // This file continues a series that another version of Carillon has begun. Its trials must stay comparable, so they keep that
 // version's defaults.
 
+func (r record) isOfOtherVersion() bool {
+	return r.Program != version.Program() || r.IdentityFormat != recipe.IdentityFormat
+}
+
 // withEarlierDefaults returns the plan with the defaults of the series in cfg.Dir, if another version has begun that.
 func withEarlierDefaults(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config) (*carillon.Plan, error) {
 	var earlier record
 	found, err := (&Series{Config: cfg}).Load(recordFile, &earlier)
 
-	isOfOtherVersion := err == nil && found && earlier.IdentityFormat != recipe.IdentityFormat
+	isOfOtherVersion := err == nil && found && earlier.isOfOtherVersion()
 	if !cfg.Resume || !isOfOtherVersion {
 		return p, nil //nolint:nilerr // Series.claim reports a record that cannot be read.
 	}
@@ -48,14 +52,15 @@ func (s *Series) Adopt(score *Score) {
 
 // planJob plans the job of a recipe, with its data. If another version has begun the job, it keeps its settings.
 func (s *Series) planJob(ctx context.Context, r carillon.Recipe) (*carillon.Plan, error) {
-	var saved job.Spec
-	if earlier, err := carillon.OpenRun(r.Spec().OutputDir); err == nil && !earlier.IsFitted() {
-		if saved, err = earlier.UpgradedSpec(); err != nil {
-			return nil, err
-		}
-	}
-	if !saved.IsUpgraded() {
+	earlier, err := carillon.OpenRun(r.Spec().OutputDir)
+	hasBegun := err == nil && !earlier.IsFitted()
+	if !s.isOfOtherVersion || !hasBegun {
 		return carillon.NewPlan(ctx, s.env, r)
+	}
+
+	saved, err := earlier.UpgradedSpec()
+	if err != nil {
+		return nil, err
 	}
 
 	p, err := plan.Continue(ctx, s.env, r, saved)
