@@ -36,7 +36,7 @@ func (t *training) writeShard(ctx context.Context, path string) (*dataShard, err
 	return &dataShard{hash: hash, train: t.plan.Report().EpochRows(), validation: t.plan.Report().Validation}, nil
 }
 
-// findShard looks for the shard with a hash in hex in the run's directory, and then in the store. It downloads nothing but a manifest.
+// findShard looks for the shard with a hash in hex in the run's directory, and then in the store. It usually downloads only a manifest.
 func (t *training) findShard(ctx context.Context, hash string) (*dataShard, error) {
 	if local, err := shard.Verify(t.run.Path(run.DataFile)); err == nil && local.Hash.String() == hash {
 		return &dataShard{hash: local.Hash, train: local.EpochLen, validation: local.ValidationLen}, nil

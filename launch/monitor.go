@@ -69,7 +69,7 @@ func (mon *monitor) follow(ctx context.Context) error {
 	mon.timeline = timeline
 	mon.followedSince = time.Now()
 	mon.told = map[string]bool{}
-	mon.health = run.NewHealth(mon.spec)
+	mon.resetHealth(mon.resumedStep)
 
 	if mon.supervise == nil {
 		mon.supervise = func(api.Status) error { return nil }
@@ -255,6 +255,18 @@ func (mon *monitor) update(s api.Status) {
 
 	mon.status = s
 	mon.env.Emit(mon.statusEvent(s))
+}
+
+// resetHealth begins to watch the curve after a step. The evaluations up to it count, because one of them may be the best.
+func (mon *monitor) resetHealth(step uint64) {
+	mon.health = run.NewHealth(mon.spec)
+
+	earlier, _ := mon.run.Curve() // The export reports a file that cannot be read.
+	for _, m := range earlier {
+		if m.Step <= step {
+			mon.health.SeeValidation(m)
+		}
+	}
 }
 
 // noteUpgrade tells the user of an upgrade that a cluster has made by itself.

@@ -30,8 +30,10 @@ func (t *training) mayStartOver(earlier *run.Run) bool {
 
 	// The other runners have already asked their coordinators whether the job runs.
 	_, isLocal := t.runner().(Local)
-	hasNeverTrained := !isLocal && !earlier.HasTrained()
-	return t.plan.Resume || hasNeverTrained
+	if isLocal {
+		return t.plan.Resume && !mayRunElsewhere(earlier)
+	}
+	return t.plan.Resume || !earlier.HasTrained()
 }
 
 // sharesStoreWith reports whether an earlier run in the output directory has this job's store.

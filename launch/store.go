@@ -26,8 +26,7 @@ var ErrNoRun = errors.New("there is no run to resume here")
 func Resume(ctx context.Context, env run.Env, r recipe.Recipe, runner Runner) (*plan.Plan, error) {
 	m, err := savedManifest(ctx, r, Options{Runner: runner}.runner())
 	if errors.Is(err, objstore.ErrNotExist) {
-		_, inCluster := runner.(Cluster)
-		if saved, ok := submittedByOtherVersion(r.Spec().OutputDir); ok && inCluster {
+		if saved, ok := submittedByOtherVersion(ctx, r.Spec().OutputDir, runner); ok {
 			return plan.Continue(ctx, env, r, saved)
 		}
 

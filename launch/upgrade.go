@@ -32,16 +32,22 @@ func savedSpec(m checkpoint.Manifest, dir string) (job.Spec, error) {
 	return recipe.Upgrade(spec, saved)
 }
 
-// submittedByOtherVersion returns the spec of the run in dir, if another version has submitted it and has not seen it end. The job may
-// wait in a cluster's queue, with the settings and the data of that version.
-func submittedByOtherVersion(dir string) (_ job.Spec, ok bool) {
+// submittedByOtherVersion returns the spec of the run in dir, if another version has submitted its job, and the runner's cluster is still
+// to train that, with the settings and the data of that version.
+func submittedByOtherVersion(ctx context.Context, dir string, runner Runner) (_ job.Spec, ok bool) {
+	c, inCluster := runner.(Cluster)
 	r, err := run.Open(dir)
-	if err != nil || r.State != job.Running {
+	if !inCluster || err != nil {
 		return job.Spec{}, false
 	}
 
 	spec, err := r.UpgradedSpec()
-	return spec, err == nil && spec.IsUpgraded()
+	if err != nil || !spec.IsUpgraded() {
+		return job.Spec{}, false
+	}
+
+	s, err := c.Client.Status(ctx, r.Job)
+	return spec, err == nil && s.Identity == r.Identity && !s.State.HasEnded()
 }
 
 // upgradeAt makes the job continue under this program from the checkpoint m, and tells the user if that changes the version.
@@ -84,17 +90,24 @@ func (t *training) discardMetricsAfter(step uint64) error {
 	return writeMetrics(t.run.Path(run.MetricsFile), curve[:firstUnsaved])
 }
 
-// upgradeAtStart prepares a job of another version that has no checkpoint. If its tokenized data is gone, it begins as a new job.
+// upgradeAtStart prepares a job of another version that has no checkpoint. If its tokenized data is gone, or its settings have changed,
+// it begins as a new job.
 func (t *training) upgradeAtStart(ctx context.Context) error {
 	u, isUpgraded := t.spec.LastUpgrade()
 	if !isUpgraded {
 		return nil
 	}
 
+	upgraded := t.spec
 	t.spec.Upgrades = nil
+
 	earlier, err := run.Open(t.run.Dir)
 	if err != nil || earlier.Identity != u.Identity {
 		return nil //nolint:nilerr // Without its record, nothing is known of the job's data.
+	}
+
+	if recipe.CheckVersion(upgraded, u.Identity, t.run.BaseSHA256, earlier.DataSHA256) != nil {
+		return nil //nolint:nilerr // It is another job.
 	}
 
 	t.data, err = t.findShard(ctx, earlier.DataSHA256)

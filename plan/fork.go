@@ -51,12 +51,17 @@ func (p *Plan) placeFork(ctx context.Context, env run.Env) error {
 		return err
 	}
 
+	// If all examples are the same, so is each side of the split, also if the parent has not recorded their hashes.
+	if hashes.Examples == p.parent.ExamplesSHA256 {
+		p.parent.Lineage.TrainSHA256 = own.TrainSHA256
+		p.parent.Lineage.ValidationSHA256 = own.ValidationSHA256
+	}
+
 	before := p.parent.Spec
 	theirs := p.parent.Lineage
 	fork := job.Fork{Step: p.parent.Step, Digest: digest, DataSince: p.parent.Step, FirstCandidate: p.parent.Step + 1}
 
-	hasSameExamples := own.TrainSHA256 == theirs.TrainSHA256 || hashes.Examples == p.parent.ExamplesSHA256
-	hasSameData := hasSameExamples && own.EpochRows == theirs.EpochRows
+	hasSameData := own.TrainSHA256 == theirs.TrainSHA256 && own.EpochRows == theirs.EpochRows
 	if hasSameData {
 		fork.Position = before.PositionAfter(fork.Step, theirs.EpochRows)
 		fork.DataSince = before.Fork.DataSince

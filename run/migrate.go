@@ -3,7 +3,6 @@ package run
 import (
 	"encoding/json"
 	"fmt"
-	"os"
 
 	"carillon/job"
 	"carillon/shard"
@@ -11,32 +10,35 @@ import (
 
 // This file converts the run directories of earlier programs as they are read.
 
-// migrate completes a record that has no lineage, as far as the run's files allow.
-func (r *Run) migrate() {
+// CompleteLineage gives a record without a lineage the counts that a fork compares, as far as the run's files allow. The hashes of the
+// two sides of the split stay empty: ExamplesSHA256 covers both.
+func (r *Run) CompleteLineage() {
 	if r.Lineage.EpochRows > 0 || r.Examples == nil {
 		return
 	}
 
-	// Only packing and weighted sampling give an epoch another number of rows.
-	r.Lineage.EpochRows = r.Examples.Train
-
-	f, err := os.Open(r.Path(DataFile))
+	set, err := shard.OpenAs(r.Path(DataFile), r.DataSHA256)
 	if err != nil {
+		r.Lineage.EpochRows = r.Examples.Train // Only packing and weighted sampling give an epoch another number of rows.
 		return
 	}
-	defer f.Close()
+	defer set.Close()
 
-	if summary, err := shard.Summarize(f); err == nil && summary.Hash.String() == r.DataSHA256 {
-		r.Lineage.EpochRows = summary.EpochLen
+	r.Lineage.EpochRows = set.EpochLen()
+	for i := range set.ValidationLen() {
+		for _, row := range set.Validation(i).Rows(r.Task) {
+			r.Lineage.ValidationTokens += len(row.Tokens)
+		}
 	}
 }
 
-// recipeMigration returns the changes that make the run's saved recipe agree with its spec, where reading has converted that.
+// recipeMigration returns the changes that make the run's saved recipe agree with its spec, as that is read today.
 func (r *Run) recipeMigration() (changes []string) {
 	var converted job.Spec
 	var stored struct {
 		WatchPoints int     `json:"watch_points"`
 		AdamEpsilon float64 `json:"adam_epsilon"`
+		PaddingFree *bool   `json:"padding_free"`
 	}
 	if json.Unmarshal(r.Origin.Spec, &converted) != nil || json.Unmarshal(r.Origin.Spec, &stored) != nil {
 		return nil
@@ -47,6 +49,11 @@ func (r *Run) recipeMigration() (changes []string) {
 	}
 	if converted.AdamEpsilon != stored.AdamEpsilon {
 		changes = append(changes, fmt.Sprint("adam_epsilon=", converted.AdamEpsilon))
+	}
+
+	// The earliest recipes leave this key out if it is false. It would now follow the device.
+	if checkpointing := converted.GradientCheckpointing; stored.PaddingFree == nil && checkpointing != nil && !*checkpointing {
+		changes = append(changes, "gradient_checkpointing=false")
 	}
 	return changes
 }

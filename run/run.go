@@ -116,7 +116,6 @@ func Open(dir string) (*Run, error) {
 		return nil, job.BadInput(fmt.Errorf("%s: %w", r.Path(RecordFile), err))
 	}
 
-	r.migrate()
 	r.SetExport(r.Files.Export)
 	return r, nil
 }

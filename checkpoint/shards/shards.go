@@ -95,7 +95,8 @@ func readManifest(ctx context.Context, store objstore.Store, hash string) (Manif
 }
 
 // Stat returns the manifest of the shard with a hash in hex. Its error wraps objstore.ErrNotExist if the store has no such shard, and
-// ErrDamaged if a chunk is missing, or Fetch has marked the shard. It downloads no chunk.
+// ErrDamaged if a chunk is missing, or Fetch has marked the shard. It downloads no chunk, but all of a shard that
+// an earlier program has stored as one object.
 func Stat(ctx context.Context, store objstore.Store, hash string) (Manifest, error) {
 	m, err := statChunks(ctx, store, hash)
 	if !errors.Is(err, objstore.ErrNotExist) {

@@ -43,6 +43,8 @@ func OpenParent(ctx context.Context, forkFrom string) (_ *Parent, err error) {
 		return nil, fmt.Errorf("%s: origin.spec: %w", p.Path(run.RecordFile), err)
 	}
 
+	p.CompleteLineage()
+
 	hasEnded := p.State != job.Running && p.State != job.Failed
 	if p.Step == 0 && hasEnded {
 		p.Step = p.Steps

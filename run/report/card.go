@@ -102,8 +102,12 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		fmt.Fprintf(&b, "\n## Settings\n\nThe same settings, data and base model give the same weights, bit for bit.\n\n```yaml\n%s```\n",
-			settings)
+
+		claim := "The same settings, data and base model give the same weights, bit for bit."
+		if r := run.Around(dir); r != nil && r.Lineage.Forks != nil {
+			claim = "These are the settings of the last steps. Earlier ones were trained by another run, or by another version of Carillon."
+		}
+		fmt.Fprintf(&b, "\n## Settings\n\n%s\n\n```yaml\n%s```\n", claim, settings)
 	}
 	return b.String(), nil
 }

@@ -326,6 +326,12 @@ func TestAnEarlierRunIsForked(t *testing.T) {
 		// A fork without a change is the same job, so its examples continue in their order.
 		checkCurve(t, p.curve("fork/metrics.jsonl"), p.curve("lora/metrics.jsonl"), p.curve("curves/lora.jsonl"), false)
 
+		fork := p.openRun("fork")
+		spec, _ := recipe.DecodeSpec(fork.Origin.Spec)
+		if change := fork.Lineage.Forks[0].Describe(); change != "no change" || !spec.Fork.InheritsBest() {
+			t.Errorf("the fork has %s, and the parent's best checkpoint counts: %v", change, spec.Fork.InheritsBest())
+		}
+
 		if needsUpgrade(t, parent) {
 			stdout, _ := p.run(onGo("reproduce", "fork", "--steps", fmt.Sprint("1..", 5))...)
 			if !strings.Contains(stdout, fmt.Sprintf("equal: steps %d to", parent.Steps+1)) || !strings.Contains(stdout, parent.FirstProgram()) {

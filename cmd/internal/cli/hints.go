@@ -36,6 +36,8 @@ import (
 	"carillon/study/verify"
 )
 
+const nameHint = "--name sets it for launch and submit; for train, rename the recipe, or choose another --store"
+
 // hints maps errors to the flag or command that fixes them. The errors' own messages cannot mention flags or commands,
 // because users of the Go API see them too. The first match wins.
 var hints = []struct {
@@ -43,10 +45,10 @@ var hints = []struct {
 	text    string
 }{
 	{wraps(carillon.ErrHasCheckpoint), "--resume continues it"},
-	{wraps(carillon.ErrStarted), "--resume takes it over, and --name gives another name"},
+	{wraps(carillon.ErrStarted), "--resume takes it over; " + nameHint},
 	{wraps(trial.ErrDirNotEmpty), "--out names another, and a sweep continues with --resume"},
 	{wraps(carillon.ErrDirInUse), "--out names another"},
-	{wraps(carillon.ErrNameInUse), "--name sets it"},
+	{wraps(carillon.ErrNameInUse), nameHint},
 	{wraps(carillon.ErrNoRun), "start one without --resume, or name its output directory with --out"},
 	{wraps(carillon.ErrDetached), "--resume attaches to it"},
 	{wraps(carillon.ErrAlreadyLaunched), "--resume attaches to it, and --name gives another name"},

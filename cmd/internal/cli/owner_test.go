@@ -64,4 +64,10 @@ func TestNewJobReplacesNoRunThatAClusterMayHave(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.trainAgain("holds another run", "--out run --set max_steps=2")
+
+	saved := "base_model: b\ndatasets: [{path: d}]\nmethod: lora\nstore: " + r.path("team")
+	if err := os.WriteFile(r.path("run/job.yaml"), []byte(saved), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	r.trainAgain("holds another run", "--out run --set max_steps=2 --store "+r.path("team")+" --resume")
 }
