@@ -1,9 +1,6 @@
 package job
 
-import (
-	"cmp"
-	"fmt"
-)
+import "fmt"
 
 // Upgrade says that a job continues under a version of Carillon that may compute other bits than the one before.
 //
@@ -27,7 +24,10 @@ func (u Upgrade) String() string {
 
 // NameProgram returns the words for a version of Carillon, which is "" if it is not known.
 func NameProgram(version string) string {
-	return "carillon " + cmp.Or(version, "of an earlier version")
+	if version == "" {
+		return "an earlier version of carillon"
+	}
+	return "carillon " + version
 }
 
 // LastUpgrade returns the upgrade to the version that trains the job now. ok is false if that version has begun the job.

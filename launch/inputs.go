@@ -167,7 +167,7 @@ func (t *training) readSource(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if now.hash != t.data.hash && !t.hasUpgradedExamples(ctx) {
+	if now.hash != t.data.hash && !t.hasUpgradedExamples(ctx, path) {
 		return fmt.Errorf("the data has changed since the job began (hash %.12s, was %.12s); "+
 			"the job has trained on the old data, so restore those files and run the command again", now.hash, t.data.hash)
 	}

@@ -6,12 +6,15 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/zeebo/xxh3"
+
 	"carillon/checkpoint"
 	"carillon/checkpoint/shards"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/objstore"
 	"carillon/run"
+	"carillon/shard"
 	"carillon/train"
 )
 
@@ -141,13 +144,41 @@ func (t *training) recordUpgrades(spec job.Spec) {
 	t.run.RecordUpgrades(slices.DeleteFunc(slices.Clone(spec.Upgrades), isAtEnd))
 }
 
-// hasUpgradedExamples reports whether the files of an upgraded job still have the examples that it trains on. Their tokens cannot tell,
-// because this program may tokenize differently.
-func (t *training) hasUpgradedExamples(ctx context.Context) bool {
+// hasUpgradedExamples reports whether the files of an upgraded job still have the examples that it trains on. path is the shard that this
+// program makes of them. Its hash cannot tell, because the versions may tokenize differently, or store more than the examples.
+func (t *training) hasUpgradedExamples(ctx context.Context, path string) bool {
 	if !t.spec.IsUpgraded() {
 		return false
 	}
 
 	hashes, err := t.plan.DataHashes(ctx, t.env)
-	return err == nil && hashes.Examples == t.run.ExamplesSHA256
+	if err == nil && hashes.Examples == t.run.ExamplesSHA256 {
+		return true
+	}
+
+	// The job may have been resumed without its run's directory, which has that hash.
+	trained, err := shards.Fetch(ctx, t.store, t.data.hash.String(), t.run.Path(run.DataFile), func(int64, int64) {})
+	if err != nil {
+		return false
+	}
+	defer trained.Close()
+
+	now, err := shard.Open(path)
+	if err != nil {
+		return false
+	}
+	defer now.Close()
+
+	// The watched examples come after the validation set.
+	hasSameTraining := sumRows(trained.Example, trained.Len()) == sumRows(now.Example, now.Len())
+	return hasSameTraining && sumRows(trained.Validation, t.data.validation) == sumRows(now.Validation, t.plan.Report().Validation)
+}
+
+// sumRows returns a hash of n rows that does not depend on their order.
+func sumRows(row func(i int) shard.Example, n int) (sum uint64) {
+	for i := range n {
+		x := row(i)
+		sum += xxh3.Hash(job.Canonical([]any{x.Tokens, x.Labels, x.Group}))
+	}
+	return sum
 }

@@ -1,7 +1,6 @@
 package run
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -15,6 +14,15 @@ func (r Record) FirstProgram() string {
 		return ""
 	}
 	return r.Origin.Programs[0]
+}
+
+// ProgramBefore returns the version that has trained the steps before an upgrade, or "" if that is not known. A cluster does not know
+// which version has submitted a job, but the run may.
+func (r Record) ProgramBefore(u job.Upgrade) string {
+	if u.From == "" && r.FirstProgram() != u.To {
+		return r.FirstProgram()
+	}
+	return u.From
 }
 
 // UpgradedSpec returns the settings with which this program would continue the run after its last step (recipe.Upgrade).
@@ -41,8 +49,7 @@ func (r *Run) RecordUpgrades(upgrades []job.Upgrade) {
 	}
 
 	for _, u := range upgrades {
-		from := cmp.Or(u.From, r.FirstProgram()) // A cluster does not know which version has submitted a job.
-		forks = append(forks, Fork{Parent: r.Dir, Step: u.Step, FromProgram: from, ToProgram: u.To})
+		forks = append(forks, Fork{Parent: r.Dir, Step: u.Step, FromProgram: r.ProgramBefore(u), ToProgram: u.To})
 	}
 	r.Lineage.Forks = forks
 }

@@ -35,13 +35,14 @@ func Upgrade(s job.Spec, saved Saved) (job.Spec, error) {
 
 	u := job.Upgrade{
 		Step:     saved.Step,
-		From:     saved.Program,
 		To:       version.Program(),
 		Hash:     hex.EncodeToString(hash[:]),
 		Identity: saved.Identity,
 	}
 	if last, ok := s.LastUpgrade(); ok {
 		u.From = last.To
+	} else if saved.Program != u.To { // A run's directory that is newer than the job knows only this version.
+		u.From = saved.Program
 	}
 
 	s.Upgrades = append(slices.Clip(s.Upgrades), u)
@@ -62,15 +63,17 @@ func keptIdentity(s job.Spec, hash [32]byte) [32]byte {
 // keptFromEarlierVersion returns the value that another version has resolved a key to, or the zero Value. This program's default
 // must not replace it.
 func (r *resolver) keptFromEarlierVersion(k *key) reflect.Value {
-	if saved := r.facts.Saved; saved != nil {
-		if !saved.IsUpgraded() || k.outsideIdentity || r.isDecided(k) {
-			return reflect.Value{}
-		}
+	if k.outsideIdentity || r.isDecided(k) {
+		return reflect.Value{}
+	}
+
+	// A job that has begun keeps its own values, also if it has got them from WithDefaultsOf.
+	if saved := r.facts.Saved; saved != nil && (saved.IsUpgraded() || r.recipe.earlier != nil) {
 		return k.in(saved)
 	}
 
 	earlier := r.recipe.earlier
-	if earlier == nil || !slices.Contains(earlier.keys, k.name) || r.isDecided(k) {
+	if earlier == nil || !slices.Contains(earlier.keys, k.name) {
 		return reflect.Value{}
 	}
 

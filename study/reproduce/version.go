@@ -2,7 +2,6 @@ package reproduce
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,7 +51,7 @@ func stepsOfOtherVersions(r *run.Run) (all []Steps, _ error) {
 	first := spec.Fork.Step + 1
 	for _, u := range spec.Upgrades {
 		if u.Step >= first || r.IsFitted() {
-			all = append(all, Steps{First: first, Last: u.Step, Program: cmp.Or(u.From, r.FirstProgram())})
+			all = append(all, Steps{First: first, Last: u.Step, Program: r.ProgramBefore(u)})
 			first = u.Step + 1
 		}
 	}

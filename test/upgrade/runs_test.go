@@ -316,6 +316,32 @@ func TestARunContinuesFromItsRecipeAndAfterAKill(t *testing.T) {
 	})
 }
 
+// A machine that replaces a lost one has only the recipe, the data and the store.
+func TestAJobContinuesWithoutItsRun(t *testing.T) {
+	eachProject(t, func(t *testing.T, p *project) {
+		isUpgrade := needsUpgrade(t, p.openRun("full"))
+		p.run(resuming("train", "full.yaml", "--store", "bucket", "--out", "elsewhere")...)
+
+		r := p.openRun("elsewhere")
+		if r.NotEvaluated != "" || r.Scores == nil || r.Forgetting == nil {
+			t.Errorf("the run has the scores %v (%s) and forgetting %v", r.Scores, r.NotEvaluated, r.Forgetting)
+		}
+		if forks := r.Lineage.Forks; isUpgrade && (len(forks) != 1 || forks[0].FromProgram != "") {
+			t.Errorf("the lineage is %+v, want one upgrade from an unknown version", forks)
+		}
+
+		// Other records are still noticed.
+		edited := bytes.Replace(p.read("data.jsonl"), []byte("bell"), []byte("ball"), 1)
+		if err := os.WriteFile(p.path("data.jsonl"), edited, 0o644); err != nil {
+			t.Fatal(err)
+		}
+		p.run(resuming("train", "full.yaml", "--store", "bucket", "--out", "edited")...)
+		if why := p.openRun("edited").NotEvaluated; !strings.Contains(why, "the data has changed") {
+			t.Errorf("with edited data, the run is not evaluated because %q", why)
+		}
+	})
+}
+
 func TestAnEarlierRunIsForked(t *testing.T) {
 	testtool.Long(t)
 
