@@ -42,9 +42,8 @@ func (x *reproduction) compareInputs(ctx context.Context) error {
 	}
 	x.compareSettings()
 
-	identity := fmt.Sprintf("%x", recipe.Identity(x.plan.Spec, baseHash, hash))
-	if identity != x.run.Identity && x.result.Causes == nil {
-		x.explainIdentity(hash.String())
+	if hash.String() != x.run.DataSHA256 && x.result.Causes == nil {
+		x.result.add(Version, "the same examples give different tokens; %s", x.versions())
 	}
 	return nil
 }
@@ -105,16 +104,6 @@ func (x *reproduction) compareSettings() {
 		x.result.Step = 0
 		x.result.add(Recipe, "%s gives different settings from %s: %s", x.run.Files.Recipe, run.RecordFile, strings.Join(diff, "; "))
 	}
-}
-
-// explainIdentity handles a job whose identity (the hash of its inputs and settings) has changed although no input
-// or setting differs. It blames the program's version.
-func (x *reproduction) explainIdentity(dataHash string) {
-	if dataHash != x.run.DataSHA256 {
-		x.result.add(Version, "the same examples give different tokens; %s", x.versions())
-		return
-	}
-	x.result.add(Version, "the same inputs and settings give a different job identity; %s", x.versions())
 }
 
 func (x *reproduction) versions() string {
