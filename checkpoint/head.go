@@ -30,7 +30,7 @@ var ErrDamagedHead error = damagedError("HEAD is damaged")
 type Head struct {
 	Version     int    `json:"version"`
 	Ledger      string `json:"ledger,omitempty"`         // id of the ledger that has claimed the job
-	Identity    string `json:"identity,omitempty"`       // the manifest's, or else that of the job that has claimed the name; may be unknown
+	Identity    string `json:"identity,omitempty"`       // the manifest's, or that of the job that has claimed the name, if known
 	Incarnation uint64 `json:"incarnation"`              // increases when a different ledger claims the job, and with each rollback
 	Term        uint64 `json:"term"`                     // Raft term of the leader that wrote HEAD
 	Generation  uint64 `json:"generation"`               // number of rollbacks so far

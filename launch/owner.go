@@ -86,7 +86,8 @@ func (t *training) claimName(ctx context.Context) error {
 	}
 
 	return job.BadInput(fmt.Errorf("%s %w, which has other settings or data, has saved nothing yet, and may be running; "+
-		"choose another name, or delete %s from the store if that job has ended", t.location(), ErrNameInUse, checkpoint.HeadKey(t.run.Job)))
+		"choose another name, or delete %s from the store if that job has ended",
+		t.location(), ErrNameInUse, checkpoint.HeadKey(t.run.Job)))
 }
 
 // errLostJob ends a launch whose job was resumed elsewhere.

@@ -35,8 +35,9 @@ func (w storeWorker) upgrade(ctx context.Context) error {
 
 	// HEAD and the ledger must agree on the last step of the other version.
 	isSettled := j.Incarnation > 0 && m.storeOpened && !m.lacks(j.LastCheckpoint)
-	if !isSettled || m.fault != nil {
-		return nil
+	isFailing := m.fault != nil
+	if !isSettled || isFailing {
+		return nil //nolint:nilerr // The main loop ends a failing job.
 	}
 
 	spec, err := w.l.specs.get(j)

@@ -121,7 +121,7 @@ func TestResumingAJobOfAnotherVersionForgetsItsFingerprint(t *testing.T) {
 		}
 
 		if j := a.State().Jobs["j"]; j.Fingerprint.Hash != "" || j.DeviceSettings() == nil {
-			t.Errorf("the fingerprint is %q, and the device settings are %v; want only the settings", j.Fingerprint.Hash, j.DeviceSettings())
+			t.Errorf("the fingerprint is %q, the device settings %v; want only the settings", j.Fingerprint.Hash, j.DeviceSettings())
 		}
 		if lines, err := train.ReadMetrics(l.metricsPath(a.State().Jobs["j"])); err != nil || len(lines) != 2 {
 			t.Errorf("the metrics have %d steps (%v), want the 2 that are saved", len(lines), err)

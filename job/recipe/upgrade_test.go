@@ -49,7 +49,8 @@ func TestAnUpgradedJobKeepsItsIdentity(t *testing.T) {
 	// The identity still covers the inputs and the settings.
 	faster := s
 	faster.LearningRate *= 2
-	for _, other := range [][32]byte{Identity(faster, someBase, someData), Identity(s, someData, someData), Identity(s, someBase, someBase)} {
+	others := [][32]byte{Identity(faster, someBase, someData), Identity(s, someData, someData), Identity(s, someBase, someBase)}
+	for _, other := range others {
 		if fmt.Sprintf("%x", other) == savedByOther.Identity {
 			t.Error("another job has the same identity")
 		}

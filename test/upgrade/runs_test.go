@@ -360,7 +360,8 @@ func TestAnEarlierRunIsForked(t *testing.T) {
 
 		if needsUpgrade(t, parent) {
 			stdout, _ := p.run(onGo("reproduce", "fork", "--steps", fmt.Sprint("1..", 5))...)
-			if !strings.Contains(stdout, fmt.Sprintf("equal: steps %d to", parent.Steps+1)) || !strings.Contains(stdout, parent.FirstProgram()) {
+			beginsAtFork := strings.Contains(stdout, fmt.Sprintf("equal: steps %d to", parent.Steps+1))
+			if !beginsAtFork || !strings.Contains(stdout, parent.FirstProgram()) {
 				t.Errorf("the reproduction does not begin at the fork, or does not name the parent's program:\n%s", stdout)
 			}
 		}
