@@ -94,7 +94,7 @@ func TestChangedInputsAreNamed(t *testing.T) {
 		{recipe.Spec().Datasets[0].Path, "bell cx", "bell cy", "data.csv:4 is new or changed"},
 		{filepath.Join(recipe.Spec().BaseModel, "config.json"), "{", "{ ", "different from step 1\nbase: "},
 		{r.Path(r.Files.Recipe), "max_steps: 6", "max_steps: 7", "max_steps is 7 here and 6 there"},
-		{r.Path(run.RecordFile), r.Identity, strings.Repeat("0", 64), "has trained the run\nonly carillon "},
+		{r.Path(run.RecordFile), r.Identity, strings.Repeat("0", 64), "can repeat the steps 1 to 6"},
 	} {
 		undo := replace(t, c.file, c.old, c.new)
 		expect(t, r, Options{}, false, c.want)
