@@ -3,6 +3,7 @@ package leader
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"carillon/checkpoint"
@@ -55,7 +56,19 @@ func (s *jobState) whyNotSaving(v *view) string {
 	if s.checkpoints.newest(func(p *pendingCheckpoint) bool { return p.isProgressing(v.now) }) == nil {
 		return "a node was lost, or the store did not answer"
 	}
+	if s.checkpoints.newest(func(p *pendingCheckpoint) bool { return v.hasPassedOver(p.step) }) != nil {
+		return "a node had gone on without saving it"
+	}
 	return ""
+}
+
+// hasPassedOver reports whether a member has gone beyond a step without the test that its checkpoint needs, as one does that began with
+// another save_steps. It may now wait in an all-reduce, so the others must not wait for it.
+func (v *view) hasPassedOver(step uint64) bool {
+	return slices.ContainsFunc(v.members(), func(n *nodeState) bool {
+		hb := &n.heartbeat
+		return v.trains(n) && hb.Step > step && hb.Untested > 0 && hb.Untested <= step
+	})
 }
 
 // isProgressing reports whether the checkpoint is being uploaded, or was completed a short while ago. The time for an upload to
