@@ -36,6 +36,7 @@ type judge struct {
 	wrongCheckpoint bool                // an emergency checkpoint may contain wrong steps
 
 	// These fields hold what the judge has observed.
+	suspectFrom map[job.ID]uint64             // the first step that a node had not tested when it failed its test
 	reported    map[uint64]train.Record       // the last record of each step
 	complete    map[state]bool                // checkpoints that a ledger has recorded
 	committed   map[state]checkpoint.Manifest // checkpoints that HEAD has pointed to
@@ -67,6 +68,7 @@ func newJudge(w *world) *judge {
 		specs:       specCache{},
 		excuses:     map[job.ID][]string{},
 		damaged:     map[job.ID]bool{},
+		suspectFrom: map[job.ID]uint64{},
 		reported:    map[uint64]train.Record{},
 		complete:    map[state]bool{},
 		committed:   map[state]checkpoint.Manifest{},
@@ -106,6 +108,9 @@ func (j *judge) records() (all map[uint64]train.Record) {
 
 // sawHeartbeat compares the steps that a node reports with those of the undisturbed run.
 func (j *judge) sawHeartbeat(before, hb *wire.NodeHeartbeat) {
+	if hb.ErrorCode == errcode.WrongResults && hb.Untested > 0 {
+		j.locked(func() { j.suspectFrom[hb.Job] = hb.Untested })
+	}
 	if hb.Step == before.Step && len(hb.Records) == 0 {
 		return
 	}

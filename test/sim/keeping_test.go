@@ -40,7 +40,10 @@ func (j *judge) sawRemoval(key string) {
 
 	// A rollback removes the checkpoints that may be wrong, and an evaluation replaces a manifest without it.
 	var mayBeWrong bool
-	j.locked(func() { mayBeWrong = j.wrongSteps })
+	j.locked(func() {
+		from, isSuspect := j.suspectFrom[removed.Job]
+		mayBeWrong = j.wrongSteps || (isSuspect && removed.Step >= from)
+	})
 	if mayBeWrong || removed.Step >= newest.Step {
 		return
 	}
