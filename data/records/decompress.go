@@ -9,6 +9,8 @@ import (
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
+
+	"carillon/data/cache"
 )
 
 // maxWindow limits the memory for decompressing a zstd file. It is the default limit of
@@ -134,4 +136,24 @@ func (d *decompressor) explain(err error) error {
 		return fmt.Errorf("%s: compressed with a window of more than %d MiB: compress it without --long or --ultra", d.name, maxWindow>>20)
 	}
 	return fmt.Errorf("%s: broken %s data: %w", d.name, d.compression, err)
+}
+
+// decompressWhole returns the content of a file whose format cannot be read as a stream: the file itself, or a temporary copy if it is
+// compressed, as data.parquet.gz is. Closing the io.Closer removes the copy.
+func decompressWhole(name string, in *io.SectionReader, b *budget) (*io.SectionReader, io.Closer, error) {
+	if _, compression := cutCompression(name); compression == "" {
+		return in, io.NopCloser(nil), nil
+	}
+
+	r, err := decompress(name, in)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer r.Close()
+
+	whole := &cache.TempFile{}
+	if _, err := io.Copy(whole, b.meter(name, r)); err != nil {
+		return nil, nil, errors.Join(err, whole.Close())
+	}
+	return whole.Reader(), whole, nil
 }

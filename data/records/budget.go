@@ -1,0 +1,110 @@
+package records
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+
+	"carillon/data/ordered"
+	"carillon/job"
+)
+
+// A dataset is copied to the disk, so a small file must not expand to a huge one. It may expand to minBudget bytes, or to budgetRatio
+// times its size if that is more. Text compresses to a tenth at best, and padded token IDs to a few thousandths.
+const budgetRatio = 1000
+
+var minBudget int64 = 512e6 // Only tests change it.
+
+// These sizes in bytes are counted for parts that take time and space, although they have little or no text.
+const (
+	minValueSize  = 4
+	minRecordSize = 128
+)
+
+// budget limits the bytes that one pass over the files of a dataset produces.
+type budget struct {
+	allowedGB float64 // the dataset's max_expanded_gb
+	fileBytes int64   // the size of the files that have been opened
+
+	// A compressed text becomes bytes first, and records then. The limit applies to both, and not to their sum.
+	decompressed int64
+	produced     int64
+}
+
+// limit returns the budget in bytes.
+func (b *budget) limit() int64 {
+	const mostGB = math.MaxInt32 // The product must not overflow.
+	return max(minBudget, budgetRatio*b.fileBytes, int64(min(b.allowedGB, mostGB)*1e9))
+}
+
+// check returns an error unless records of n more bytes fit. A reader calls it before it allocates that much.
+func (b *budget) check(n int64) error {
+	if n > b.limit()-b.produced {
+		return b.exceeded()
+	}
+	return nil
+}
+
+// spend counts n bytes of records. It returns an error if they do not fit.
+func (b *budget) spend(n int64) error {
+	err := b.check(n)
+	b.produced += n
+	return err
+}
+
+func (b *budget) exceeded() error {
+	const raiseBy = 10
+
+	gb := float64(b.limit()) / 1e9
+	err := fmt.Errorf("the data expands to more than %.3g GB, the limit: if that is right, raise max_expanded_gb", gb)
+	return job.FixableInDataset(err, "max_expanded_gb", strconv.FormatFloat(math.Ceil(raiseBy*gb), 'f', 0, 64))
+}
+
+// meter returns a reader of the decompressed content r of a file, which fails when the budget is spent.
+func (b *budget) meter(name string, r io.Reader) io.Reader {
+	return &meteredReader{name: name, r: r, budget: b}
+}
+
+type meteredReader struct {
+	name   string
+	r      io.Reader
+	budget *budget
+}
+
+func (m *meteredReader) Read(p []byte) (int, error) {
+	n, err := m.r.Read(p)
+	m.budget.decompressed += int64(n)
+
+	if m.budget.decompressed > m.budget.limit() {
+		return 0, fmt.Errorf("%s: %w", m.name, m.budget.exceeded())
+	}
+	return n, err
+}
+
+// textSize returns the size that is counted for a value whose text has n bytes.
+func textSize(n int) int64 { return int64(max(n, minValueSize)) }
+
+// sizeOf returns the size that is counted for a value, including the values in it.
+func sizeOf(value any) int64 {
+	size := int64(minValueSize)
+
+	switch v := value.(type) {
+	case string:
+		return textSize(len(v))
+	case json.Number:
+		return textSize(len(v))
+	case []byte:
+		return textSize(len(v))
+	case []any:
+		for _, item := range v {
+			size += sizeOf(item)
+		}
+	case ordered.Object:
+		for _, f := range v {
+			size += int64(len(f.Key)) + sizeOf(f.Value)
+		}
+	}
+	return size
+}
