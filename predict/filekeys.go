@@ -96,12 +96,6 @@ func (r Reader) isUsable(row records.Record, inputColumns []string) bool {
 		}
 	}
 
-	// If the training file had an explicit encoding, distrust a parse that had to guess one. WithFileKeys then
-	// chooses the training file's encoding instead of the guess.
-	if r.File.Encoding != "" && row.File != nil && row.File.GuessedEncoding {
-		return false
-	}
-
 	// With label_position, the parser splits a label off each line. If the new file is unlabeled, that would remove
 	// a word of the text, so check that the word is a plausible label.
 	return r.File.LabelPosition == "" || r.hasLabel(row)

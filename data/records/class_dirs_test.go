@@ -28,12 +28,12 @@ func tree(t *testing.T, files map[string]string) string {
 func TestClassFolders(t *testing.T) {
 	root := tree(t, map[string]string{
 		"README.txt": "about", "bad/1.txt": "a\tb\r\nc\td\r\n", "bad/2.txt": "", "bad/.hidden": "x", "bad/scores.csv": "x",
-		"good/17": "caf\xe9", "unsup/1.txt": "so so",
+		"good/17": "\xff\xfec\x00a\x00f\x00\xe9\x00", "unsup/1.txt": "so so",
 	})
 
 	checkRead(t, job.Dataset{Path: root},
 		"file|text|label / bad/1.txt|a\tb\nc\td|bad / bad/2.txt||bad / good/17|café|good / unsup/1.txt|so so|",
-		"the name of its directory is its label", "README.txt and 1 more file", "Windows-1252", "the texts in unsup have no label")
+		"the name of its directory is its label", "README.txt and 1 more file", "the texts in unsup have no label")
 }
 
 func TestFoldersBesideDataAreNoClasses(t *testing.T) {

@@ -70,10 +70,10 @@ func TestFileErrors(t *testing.T) {
 		{"x.jsonl", "\xff\xfe\x00\x00{\x00\x00\x00", false, `x.jsonl:1: zero bytes (UTF-32, or not text): expected UTF-8`},
 		{"x.csv", "\xfe\xff\x00a\x00\n\xd8\x00\x00b", false, `x.csv:2: bytes that are not utf-16be: expected UTF-8`},
 		{
-			"x.csv", "text\n\xcf\xf0\xe8\xe2\xe5\xf2\n", false,
-			`x.csv:2: neither UTF-8 nor Windows-1252: expected UTF-8, or the file's encoding`,
+			"x.csv", "text\n\xcf\xf0\xe8\xe2\xe5\xf2\nfine\n", true,
+			`x.csv:2: not UTF-8 in column 1: expected UTF-8, or the file's encoding`,
 		},
-		{"x.png", "\x89PNG\r\n\x1a\n\x00\x00", false, `x.png:1: neither UTF-8 nor Windows-1252`},
+		{"x.png", "\x89PNG\r\n\x1a\n\x00\x00", false, `x.png:1: not UTF-8`},
 		{"x.csv", zipMagic, false, `x.csv:1: a zip file, perhaps of Excel: expected a name that ends in .xlsx`},
 
 		{

@@ -11,10 +11,8 @@ import (
 // been read, and the other fields are complete before the first.
 type File struct {
 	Name    string
-	Notes   []string            // decisions to show to the user, such as the detected encoding
+	Notes   []string            // decisions to show to the user, such as the detected delimiter
 	Classes map[string][]string // Parquet only: the class names of each label column, by class number
-
-	GuessedEncoding bool // the file is not Unicode, and was assumed to be Windows-1252
 
 	textUnit textUnit
 	isWanted func() bool // whether the next record must be parsed

@@ -127,7 +127,7 @@ func (t *textReader) next() (Record, error) {
 
 	chunk := t.text[:n]
 	if at := indexInvalidUTF8(chunk); at >= 0 {
-		return Record{}, fmt.Errorf("%s:%d: not UTF-8: expected UTF-8", t.name, t.line+1+bytes.Count(chunk[:at], []byte("\n")))
+		return Record{}, fmt.Errorf("%s:%d: %w", t.name, t.line+1+bytes.Count(chunk[:at], []byte("\n")), notUTF8Error(""))
 	}
 
 	t.n++

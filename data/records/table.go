@@ -105,7 +105,7 @@ func (t *table) findHeader(top []row, d job.Dataset) error {
 	}
 
 	if i := slices.IndexFunc(t.header, notUTF8); i >= 0 {
-		return fmt.Errorf("%s:%d: header line: not UTF-8 in column %d: expected UTF-8", t.file.Name, first.line, i+1)
+		return fmt.Errorf("%s:%d: header line: %w", t.file.Name, first.line, notUTF8Error(fmt.Sprint(" in column ", i+1)))
 	}
 	return nil
 }
@@ -251,7 +251,7 @@ func (t *table) check(cells []string) error {
 	case n > 1 && slices.Equal(cells, t.header):
 		return fmt.Errorf("the column names again; expected a record (set columns only for files without a header line)")
 	case slices.ContainsFunc(cells, notUTF8):
-		return fmt.Errorf("not UTF-8 in column %d: expected UTF-8", slices.IndexFunc(cells, notUTF8)+1)
+		return notUTF8Error(fmt.Sprint(" in column ", slices.IndexFunc(cells, notUTF8)+1))
 	}
 	return nil
 }

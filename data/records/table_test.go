@@ -72,15 +72,12 @@ func TestTablesAsPeopleHaveThem(t *testing.T) {
 		{"stray.tsv", "a\tb\n\"Hi\" he said\tx\n", job.Dataset{}, `a|b / "Hi" he said|x`, []string{"quotes are read as text"}},
 		{"joining.tsv", "a\tb\nx\t\"open\ny\tclose\"\n", job.Dataset{}, `a|b / x|"open / y|close"`, []string{"quotes are read as text"}},
 
-		{
-			"1252.csv", "a\nx\nun caf\xe9 \x805\n", job.Dataset{}, "a / x / un café €5",
-			[]string{`Windows-1252, which gives "café" in line 3`},
-		},
+		{"1252.csv", "a\nx\nun caf\xe9 \x805\n", job.Dataset{Encoding: "windows-1252"}, "a / x / un café €5", nil},
 		{"1251.csv", "a\n\xe4\xe0\n", job.Dataset{Encoding: "windows-1251"}, "a / да", nil},
 		{"latin.csv", "a\ncaf\xe9\x9d\n", job.Dataset{Encoding: "latin-1"}, "a / café\u009d", nil},
 		{"sig.csv", "\xef\xbb\xbfa\né\n", job.Dataset{Encoding: "utf_8_sig"}, "a / é", nil},
-		{"16.jsonl", "\xff\xfe{\x00\"\x00a\x00\"\x00:\x001\x00}\x00", job.Dataset{}, "a / 1", []string{"UTF-16"}},
-		{"unmarked.csv", "\x00a\x00\n\xff\xfd", job.Dataset{}, "a / \uFFFD", []string{"UTF-16"}},
+		{"16.jsonl", "\xff\xfe{\x00\"\x00a\x00\"\x00:\x001\x00}\x00", job.Dataset{}, "a / 1", nil},
+		{"unmarked.csv", "\x00a\x00\n\xff\xfd", job.Dataset{Encoding: "utf-16be"}, "a / \uFFFD", nil},
 
 		{
 			"gaps.csv", "a,,b,,\nx,,,,\n,,,,\ny,,z\n,,,,\n", job.Dataset{}, "a|b / x| / y|z",
@@ -206,9 +203,10 @@ func TestEveryDialectGivesTheSameCells(t *testing.T) {
 		}
 		w.Flush()
 
-		e, _ := htmlindex.Get(rapid.SampledFrom([]string{"utf-8", "utf-16le", "utf-16be", "windows-1252"}).Draw(t, "encoding"))
+		encoding := rapid.SampledFrom([]string{"utf-8", "utf-16le", "utf-16be", "windows-1252"}).Draw(t, "encoding")
+		e, _ := htmlindex.Get(encoding)
 		text, _ := e.NewEncoder().String(b.String())
-		got, errs := readRecords(outer, job.Dataset{Path: file(outer, "x.csv", text)})
+		got, errs := readRecords(outer, job.Dataset{Path: file(outer, "x.csv", text), Encoding: encoding})
 		if errs != nil || shown(got) != want {
 			t.Fatalf("%q: got %q, errors %v; want %q", b.String(), shown(got), errs, want)
 		}
