@@ -14,6 +14,7 @@ type File struct {
 	Notes   []string            // decisions to show to the user, such as the detected delimiter
 	Classes map[string][]string // Parquet only: the class names of each label column, by class number
 
+	budget   *budget // shared by the files of one pass over a dataset
 	textUnit textUnit
 	isWanted func() bool // whether the next record must be parsed
 	text     text        // the whole text, for the formats that may be tables
