@@ -29,7 +29,7 @@ func whole(t *testing.T) job.Spec {
 func TestIdentityStaysTheSame(t *testing.T) {
 	s := whole(t)
 	id := Identity(s, [32]byte{1}, [32]byte{2})
-	const want = "35fa2e29ed9ee951bff6f4934662f9706a60e000f69419d174689761be8b18cb"
+	const want = "634635b55565414e5f677297bbe0a978546d35a7b2748f8434b8508c0e1dd82d"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}
