@@ -304,7 +304,13 @@ func (b *badRows) explain(n int) error {
 	switch {
 	case areFew:
 		err := fmt.Errorf("%w (on_bad_row: skip leaves such records out: %s)", b.first, share)
-		return &job.Fixable{Err: err, Changes: []string{"on_bad_row=skip"}}
+
+		// The record's own fix, such as another encoding, loses nothing, so it comes first.
+		changes := []string{"on_bad_row=skip"}
+		if own, ok := errors.AsType[*job.Fixable](b.first); ok {
+			changes = slices.Concat(own.Changes, changes)
+		}
+		return &job.Fixable{Err: err, Changes: changes}
 	case n == 1:
 		return b.first
 	}

@@ -46,7 +46,7 @@ func TestFileErrors(t *testing.T) {
 		},
 		{
 			"x.jsonl", `{"a":b}` + "\n" + fine, true,
-			`x.jsonl:1: broken JSON at byte 6: invalid character 'b' looking for beginning of value: expected one JSON object per line`,
+			`x.jsonl:1: broken JSON at byte 6: invalid character 'b' at start of value: expected one JSON object per line`,
 		},
 		{
 			"x.jsonl", `{"a":1}{"a":2}` + "\n" + fine, true,
@@ -61,11 +61,11 @@ func TestFileErrors(t *testing.T) {
 		{"x.jsonl", "{\"a\":\"\xff\"}\n" + fine, true, `x.jsonl:1: not UTF-8 at byte 7 of the line: expected UTF-8`},
 		{
 			"x.jsonl", `{"a":"\\\ud83dx"}` + "\n" + fine, true,
-			`x.jsonl:1: a lone surrogate, \ud83d, at byte 9: expected one JSON object per line`,
+			"x.jsonl:1: broken JSON at byte 9: invalid surrogate pair `\\ud83dx\"}` in string: expected one JSON object per line",
 		},
 		{
 			"x.jsonl", `{"a":"\ude42\ud83d"}` + "\n" + fine, true,
-			`x.jsonl:1: a lone surrogate, \ude42, at byte 7: expected one JSON object per line`,
+			"x.jsonl:1: broken JSON at byte 7: invalid surrogate pair `\\ude42\\ud83d` in string: expected one JSON object per line",
 		},
 		{"x.jsonl", "\xff\xfe\x00\x00{\x00\x00\x00", false, `x.jsonl:1: zero bytes (UTF-32, or not text): expected UTF-8`},
 		{"x.csv", "\xfe\xff\x00a\x00\n\xd8\x00\x00b", false, `x.csv:2: bytes that are not utf-16be: expected UTF-8`},
@@ -86,7 +86,7 @@ func TestFileErrors(t *testing.T) {
 		{"x.json", `{"a":[{}],"b":[{}]}`, false, `x.json: several keys have a list of records: set field; such keys are "a", "b"`},
 		{
 			"x.json", "[\n{\"a\":1},\n{\"a\":\n2,},\n{\"a\":3}]", true,
-			`x.json, element 2 (line 3): broken JSON at byte 9: invalid character '}' looking for beginning of object key string: ` +
+			`x.json, element 2 (line 3): broken JSON at byte 8: invalid character ',' at start of value: ` +
 				`expected an array of objects`,
 		},
 		{

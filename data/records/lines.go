@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"strconv"
 	"unicode/utf8"
 )
 
@@ -17,7 +18,7 @@ type lineReader struct {
 }
 
 // from returns the position of the last line that was read, such as "data.jsonl:7".
-func (l *lineReader) from() string { return fmt.Sprintf("%s:%d", l.name, l.n) }
+func (l *lineReader) from() string { return l.name + ":" + strconv.Itoa(l.n) }
 
 // next returns the next line without its line break. The slice is valid until the next call. For a line that is too
 // long or not UTF-8, next returns an *Error, and the following call continues with the line after it.
@@ -29,10 +30,10 @@ func (l *lineReader) next() ([]byte, error) {
 
 	line = bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))
 	if len(line) > maxRecord {
-		return nil, Errorf(l.from(), "the line is longer than %d MiB, the limit", maxRecord>>20)
+		return nil, &Error{From: l.from(), Err: tooLong("line")}
 	}
 	if at := indexInvalidUTF8(line); at >= 0 {
-		return nil, Errorf(l.from(), "not UTF-8 at byte %d of the line: expected UTF-8", at+1)
+		return nil, &Error{From: l.from(), Err: notUTF8Error(fmt.Sprintf(" at byte %d of the line", at+1))}
 	}
 	return line, nil
 }

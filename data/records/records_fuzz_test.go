@@ -15,7 +15,7 @@ import (
 // file, and the number of records must be limited.
 func fuzzRecords(t *testing.T, name string, data []byte, d job.Dataset) []Record {
 	maxRecord = 1 << 16
-	f := &File{Name: name, isWanted: func() bool { return true }}
+	f := &File{Name: name, isWanted: func() bool { return true }, budget: &budget{}}
 	reader, closer, err := newRowReader(f, io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data))), d)
 	if err != nil {
 		checkNamesFile(t, name, err)

@@ -46,6 +46,7 @@ const (
 	tagBytes
 	tagList
 	tagObject
+	tagPadding // the null of a field that may be padding
 )
 
 // Writer stores records.
@@ -197,7 +198,11 @@ func (w *Writer) encodeValue(value any) {
 		e.Int(tagObject)
 		cache.EncodeSlice(e, v, func(f ordered.Field) {
 			e.Text(f.Key)
-			w.encodeValue(f.Value)
+			if f.MayBePadding {
+				e.Int(tagPadding)
+			} else {
+				w.encodeValue(f.Value)
+			}
 		})
 	default:
 		w.err = fmt.Errorf("a value has the unexpected type %T", value)
@@ -290,13 +295,14 @@ func (s *Stored) Record(i int) (r Record, err error) {
 		r.Fields = make(map[string]any, len(names))
 	}
 	for _, name := range names {
-		r.Fields[name] = decodeValue(d)
+		r.Fields[name] = decodeValue(d, d.Int())
 	}
 	return r, err
 }
 
-func decodeValue(d *cache.Decoder) any {
-	switch d.Int() {
+// decodeValue decodes the value that follows a tag.
+func decodeValue(d *cache.Decoder, tag int) any {
+	switch tag {
 	case tagBool:
 		return d.Bool()
 	case tagString:
@@ -306,9 +312,15 @@ func decodeValue(d *cache.Decoder) any {
 	case tagBytes:
 		return []byte(d.Text())
 	case tagList:
-		return cache.DecodeSlice(d, func() any { return decodeValue(d) })
+		return cache.DecodeSlice(d, func() any { return decodeValue(d, d.Int()) })
 	case tagObject:
-		return ordered.Object(cache.DecodeSlice(d, func() ordered.Field { return ordered.Field{Key: d.Text(), Value: decodeValue(d)} }))
+		return ordered.Object(cache.DecodeSlice(d, func() ordered.Field { return decodeField(d) }))
 	}
 	return nil
+}
+
+func decodeField(d *cache.Decoder) ordered.Field {
+	key := d.Text()
+	tag := d.Int()
+	return ordered.Field{Key: key, Value: decodeValue(d, tag), MayBePadding: tag == tagPadding}
 }

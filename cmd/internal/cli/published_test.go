@@ -199,7 +199,8 @@ func publishedFiles() []publishedFile {
 			}) + "]",
 		},
 		{
-			name: "mixed encodings", path: "Sentences.txt", asks: []string{"118 classification text -> label"},
+			name: "mixed encodings", path: "Sentences.txt",
+			asks: []string{"120 classification text -> label", "118 classification text -> label"},
 			text: repeated("{S} in the " + once("caf\xe9", "café") + " .@{neutral|positive|negative}"),
 		},
 		{
