@@ -60,9 +60,23 @@ func FixableInDataset(err error, key string, values ...string) error {
 
 	e := &Fixable{Err: err}
 	for _, value := range values[:min(len(values), maxChanges)] {
-		e.Changes = append(e.Changes, firstDataset+key+"="+value)
+		e.Changes = append(e.Changes, Change(firstDataset+key, value))
 	}
 	return e
+}
+
+// QuotedNull is the value of a change that sets a key to the text null. Without the quotes, the change unsets the key.
+const QuotedNull = `"null"`
+
+// Change returns the change, in the syntax of Recipe.With, that sets a key of type text.
+func Change(key, text string) string { return key + "=" + ChangeText(text) }
+
+// ChangeText returns the value of such a change. Text needs no quotes there, even if YAML would read it as something else.
+func ChangeText(text string) string {
+	if text == "null" {
+		return QuotedNull
+	}
+	return text
 }
 
 // InDataset redirects the suggested changes of a *Fixable in err's chain to the named dataset. For

@@ -22,6 +22,7 @@ import (
 //	labels=a,b             sets a list; the brackets are optional
 //	lora=null              removes a key or a section
 //	init_from=             removes a key whose default is empty
+//	split_by="null"        sets the text null; other text needs no quotes
 //	datasets.output=x      changes all datasets, except those with replay: true
 //	datasets.0.output=x    changes the first dataset
 //
@@ -319,6 +320,8 @@ func valueNode(typ reflect.Type, text string) (*yaml.Node, error) {
 	switch {
 	case isList && isEmpty:
 		return &yaml.Node{Kind: yaml.SequenceNode}, nil
+	case isText && text == job.QuotedNull:
+		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: "null"}, nil
 	case isText, isEmpty:
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: text}, nil
 	case isCommaList:
