@@ -139,6 +139,7 @@ func (s *rowSet) summarize(ctx context.Context, t *exampleTokenizer) (rowSummary
 	layouts := t.newLostLayouts()
 	dropped := droppedCharacters{tok: t.tok}
 	var calls toolCalls
+	var unread unreadKwargs
 
 	b := newRowBuilder(s.packing, c.addRow)
 	b.onExample = c.addUnpacked
@@ -155,6 +156,7 @@ func (s *rowSet) summarize(ctx context.Context, t *exampleTokenizer) (rowSummary
 		layouts.add(x)
 		dropped.add(allText(x), e.from)
 		calls.add(x)
+		unread.add(x, t.chat)
 
 		b.add(i, e, tokenized)
 		return c.err
@@ -166,7 +168,7 @@ func (s *rowSet) summarize(ctx context.Context, t *exampleTokenizer) (rowSummary
 	b.finish()
 	c.Counts.setLengths(c.lengths)
 	c.Counts.ModelWarnings = slices.Concat(
-		unknown.warnings(), dropped.warnings(), layouts.warnings(), templateWarnings(c.Counts), calls.warnings(t.chat))
+		unknown.warnings(), dropped.warnings(), layouts.warnings(), templateWarnings(c.Counts), calls.warnings(t.chat), unread.warnings())
 	return c.rowSummary, c.err
 }
 

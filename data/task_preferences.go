@@ -130,7 +130,7 @@ func (t *exampleTokenizer) lastTurn(x schema.Example) (chat.Row, error) {
 	}
 
 	const maskHistory = true
-	rows, err := t.chat.Encode(chat.Conversation{Messages: x.Messages, Tools: x.Tools}, maskHistory)
+	rows, err := t.chat.Encode(x.Conversation(), maskHistory)
 	if err != nil {
 		return chat.Row{}, err
 	}

@@ -28,7 +28,7 @@ func (c *toolCalls) add(x schema.Example) {
 		c.firstAsText = cmp.Or(c.firstAsText, x.From)
 	}
 	if c.withTools == nil && isChat(x) && x.Tools != nil {
-		c.withTools = &chat.Conversation{Messages: x.Messages, Tools: x.Tools}
+		c.withTools = new(x.Conversation())
 	}
 }
 

@@ -29,7 +29,7 @@ func EndingWarning(ctx context.Context, m *predict.Model, r *Result) (string, er
 		// because the answer may just be long. Test instead whether the model predicts a stop token after the
 		// reference answer.
 		if _, _, reference, _ := o.Example.Question(); reference != "" && len(conversations) < checkedEndings {
-			conversations = append(conversations, chat.Conversation{Messages: o.Example.Messages, Tools: o.Example.Tools})
+			conversations = append(conversations, o.Example.Conversation())
 		}
 	}
 

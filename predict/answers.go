@@ -55,6 +55,7 @@ func (g Generator) request(in schema.Input, o Options) infer.Request {
 
 	r := infer.Request{Model: g.model.Network}
 	r.Tools = in.Conversation.Tools
+	r.Kwargs = in.Conversation.Kwargs
 	in.System = o.System
 	r.Prompt, r.Messages = in.Prompt(format)
 	return r

@@ -113,7 +113,7 @@ func (g Generator) Reply(ctx context.Context, c chat.Conversation, config infer.
 	switch {
 	case !chats && len(c.Tools) > 0:
 		return r, job.BadInput(fmt.Errorf("%s has no chat template, so it cannot call tools", m.Name))
-	case !chats && config.ChatTemplateKwargs != "":
+	case !chats && cmp.Or(c.Kwargs, config.ChatTemplateKwargs) != "":
 		return r, job.BadInput(fmt.Errorf("%s has no chat template, so it takes no chat_template_kwargs", m.Name))
 	case !m.Task.Generates():
 		return g.replyWithPrediction(ctx, c.Messages, config)
@@ -128,7 +128,7 @@ func (g Generator) Reply(ctx context.Context, c chat.Conversation, config infer.
 
 	// Pass the conversation straight to the chat template if it is more than one plain message. Do the same if the
 	// user has already filled in the dataset template, which must not be applied twice.
-	isPlain := isSingle && len(c.Messages[len(c.Messages)-1].Fields) == 0 && len(c.Tools) == 0
+	isPlain := isSingle && len(c.Messages[len(c.Messages)-1].Fields) == 0 && len(c.Tools) == 0 && c.Kwargs == ""
 	if chats && (!isPlain || m.Input.ColumnTemplate().Matches(text)) {
 		r.Answer, err = g.answerOne(ctx, infer.Request{Model: m.Network, Conversation: c}, config)
 		return r, err

@@ -16,7 +16,7 @@ type rewardPredictor struct{ relevancePredictor }
 func (rewardPredictor) predict(ctx context.Context, m *Model, inputs []schema.Input, _ Options) (all []Prediction, _ error) {
 	examples := make([]schema.Example, len(inputs))
 	for i, in := range inputs {
-		x := schema.Example{Type: schema.TypePreference, From: in.From}
+		x := schema.Example{Type: schema.TypePreference, From: in.From, Kwargs: in.Conversation.Kwargs}
 		x.Prompt, x.Messages = in.Prompt(m.Input)
 		examples[i] = x.WithAnswer(chat.Message{Role: "assistant", Content: in.Text2})
 	}

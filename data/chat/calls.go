@@ -56,6 +56,8 @@ var (
 // CallFormat returns the format in which the model will call the tools of x. It returns an error if the template
 // ignores the conversation's tools or calls, or does not write calls as JSON.
 func (c *Template) CallFormat(x Conversation) (CallFormat, error) {
+	c = c.forConversation(x)
+
 	f := CallFormat{names: FunctionNames(x.Tools)}
 	if err := c.checkTools(c.complete(x)); err != nil {
 		return f, err

@@ -31,6 +31,13 @@ func (c *Template) With(kwargs job.Kwargs) *Template {
 	return &clone
 }
 
+// forConversation returns a copy of the template for the renderings of one conversation. The copy is not safe for concurrent use.
+func (c *Template) forConversation(x Conversation) *Template {
+	clone := c.With(x.Kwargs)
+	clone.overLimit = new(error)
+	return clone
+}
+
 // CheckReads returns an error if kwargs contains a variable that the template never reads, because setting it would
 // have no effect. Variables that are already set, such as bos_token, are always accepted.
 func (c *Template) CheckReads(kwargs job.Kwargs) error {

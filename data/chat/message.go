@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"carillon/data/ordered"
+	"carillon/job"
 )
 
 // Message is one turn of a conversation.
@@ -109,4 +110,7 @@ const CallsField = "tool_calls"
 type Conversation struct {
 	Messages []Message
 	Tools    []any // what the assistant can call
+
+	// Kwargs are the conversation's own variables for the chat template. They override those of the model.
+	Kwargs job.Kwargs
 }

@@ -13,6 +13,7 @@ func (c *Template) Prompt(x Conversation) ([]int32, error) {
 		return nil, errors.New("there are no messages")
 	}
 
+	c = c.forConversation(x)
 	if len(x.Messages) == 1 && c.isFormatted(x) {
 		return c.tok.Encode(c.renderFormatted(x.Messages), nil), nil
 	}

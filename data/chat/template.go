@@ -25,6 +25,10 @@ import (
 //go:embed templates/*.jinja
 var templates embed.FS
 
+// ErrLimit matches the error of a template that has exceeded its limit of work or text. The template is at fault, so a caller should not
+// go on with the next conversation.
+var ErrLimit = jinja.ErrLimit
+
 // Template renders conversations with a Jinja template. It is safe for concurrent
 // use.
 type Template struct {
@@ -33,6 +37,10 @@ type Template struct {
 	tok      *tokenizer.Tokenizer
 	template *jinja.Template
 	values   map[string]any // Jinja variables: special tokens such as bos_token, and chat_template_kwargs
+
+	// overLimit keeps the error of the first rendering that exceeds a limit. Many renderings are mere tests, whose errors are ignored,
+	// and each of them would spend another whole budget. It is nil in a template that goroutines may share.
+	overLimit *error
 
 	system string // the default system message, or ""
 	frame  frame  // the tags that the template writes around a user message and its answer, such as [INST]
@@ -62,8 +70,15 @@ func Open(template string, tok *tokenizer.Tokenizer) (*Template, error) {
 		}
 	}
 
+	// Refuse an endless loop now, while its budget is that of the short test conversations.
+	c.overLimit = new(error)
 	c.probeRequirements()
 	c.frame = c.findFrame()
+	if *c.overLimit != nil {
+		return nil, *c.overLimit
+	}
+
+	c.overLimit = nil
 	return c, nil
 }
 
@@ -289,6 +304,10 @@ func (c *Template) prepare(messages []Message) (turns []any, _ error) {
 
 // renderTurns is render for messages from prepare.
 func (c *Template) renderTurns(turns, tools []any, generationPrompt bool) (string, error) {
+	if c.overLimit != nil && *c.overLimit != nil {
+		return "", *c.overLimit
+	}
+
 	values := map[string]any{"messages": turns, "add_generation_prompt": generationPrompt, "tools": nil, "documents": nil}
 	if len(tools) > 0 {
 		values["tools"] = templateValue(tools)
@@ -296,10 +315,15 @@ func (c *Template) renderTurns(turns, tools []any, generationPrompt bool) (strin
 	maps.Copy(values, c.values)
 
 	text, err := c.template.Render(values)
-	if err != nil {
-		return "", fmt.Errorf("chat template %s: %w", c.name, err)
+	if err == nil {
+		return text, nil
 	}
-	return text, nil
+
+	err = fmt.Errorf("chat template %s: %w", c.name, err)
+	if c.overLimit != nil && errors.Is(err, ErrLimit) {
+		*c.overLimit = err
+	}
+	return "", err
 }
 
 // Name returns the template's name, for errors.

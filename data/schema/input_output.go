@@ -140,12 +140,15 @@ func (s Schema) Inputs() []string {
 
 // fixedFields lists, for each type, the optional record fields whose names a recipe cannot change.
 var fixedFields = map[string][]string{
-	TypeInstruction:    append([]string{"history"}, toolFields...),
-	TypeMessages:       toolFields,
-	TypeShareGPT:       toolFields,
-	TypeChatPreference: append([]string{"history"}, toolFields...),
-	TypeChatPrompt:     append([]string{"history"}, toolFields...),
+	TypeInstruction:    append([]string{"history"}, chatFields...),
+	TypeMessages:       chatFields,
+	TypeShareGPT:       chatFields,
+	TypeChatPreference: append([]string{"history"}, chatFields...),
+	TypeChatPrompt:     append([]string{"history"}, chatFields...),
 }
+
+// chatFields are the fields of a record that a chat template gets beside the messages.
+var chatFields = append([]string{fieldKwargs}, toolFields...)
 
 // filledTemplate returns the template with the record's values. A list of texts is joined with line breaks. A field that
 // only other records have counts as empty, as it would in a table, and package guess warns of it. A prediction has no such

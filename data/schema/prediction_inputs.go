@@ -24,7 +24,8 @@ type Input struct {
 	Problem     string   // why the record has no usable text, or ""
 	records.Record
 
-	// Conversation is set if the record contains chat messages. Text is then the content of the last message.
+	// Conversation is set if the record contains chat messages. Text is then the content of the last message. Its Kwargs are set
+	// for a text too, which may become a message.
 	Conversation chat.Conversation
 
 	filled bool // Text is already a filled template or a chat message, so it needs no formatting
@@ -136,6 +137,7 @@ func (p *InputParser) Input(r records.Record) Input {
 		in.filled = p.schema.template != ""
 	}
 
+	in.Conversation.Kwargs = row.kwargs()
 	if row.err != nil {
 		in.Problem = row.err.Error()
 	}

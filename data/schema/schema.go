@@ -46,6 +46,9 @@ type Example struct {
 	Label              string  // classification: the class name; numbers in their shortest form
 	Value              float64 // regression
 
+	// Kwargs are the record's own chat_template_kwargs, if the example is a conversation.
+	Kwargs job.Kwargs
+
 	Words  []string // token_cls: the words, which Text joins with spaces
 	Labels []string // multi_label: the text's labels, sorted; token_cls: one for each of Words
 	Absent []string // multi_label: the labels that the record marks with 0
@@ -85,17 +88,23 @@ type Example struct {
 	separator Separator      // the separator between the Labels in the record
 }
 
+// Conversation returns what a chat template renders of the example.
+func (x Example) Conversation() chat.Conversation {
+	return chat.Conversation{Messages: x.Messages, Tools: x.Tools, Kwargs: x.Kwargs}
+}
+
 // Question splits the example into what a language model is asked and the expected answer. The question is either a
 // plain prompt, or the conversation before the last trained answer. ok is false for an example without a question,
 // such as a plain text.
 func (x Example) Question() (prompt string, conversation chat.Conversation, answer string, ok bool) {
 	if x.Type == TypePrompt && x.Messages != nil {
-		return "", chat.Conversation{Messages: x.Messages, Tools: x.Tools}, "", true
+		return "", x.Conversation(), "", true
 	}
 
 	for i, m := range slices.Backward(x.Messages) {
 		if m.HasLoss() && m.Role == "assistant" {
-			return "", chat.Conversation{Messages: x.Messages[:i], Tools: x.Tools}, m.Text(), i > 0
+			x.Messages = x.Messages[:i]
+			return "", x.Conversation(), m.Text(), i > 0
 		}
 	}
 	return x.Prompt, conversation, x.Completion, x.Prompt != ""
@@ -250,6 +259,9 @@ func (s Schema) Example(r records.Record) (Example, error) {
 	x.References = p.references
 
 	s.datasetType().parse(&p, &x)
+	if x.Messages != nil {
+		x.Kwargs = p.kwargs()
+	}
 	if p.err != nil {
 		return Example{}, &records.Error{From: r.From, Err: p.err}
 	}

@@ -29,6 +29,7 @@ type state struct {
 	line   int  // the current tag's line
 	work   int  // the estimated cost of the rendering so far, in time and memory
 	limit  int  // the rendering fails when work exceeds this
+	earned int  // the steps that the values converted so far add to the budget
 	depth  int  // current depth of macro calls and of recursion into lists and mappings
 	nested int  // nesting depth of expressions
 	jump   jump // a pending break or continue
@@ -61,7 +62,7 @@ func (s *state) write(text string) { s.writeTo(s.out, text) }
 // writeTo appends a text to b, unless b becomes too long.
 func (s *state) writeTo(b *strings.Builder, text string) {
 	if b.Len()+len(text) > maxText {
-		s.fail("a text is longer than %d bytes", maxText)
+		s.exceed("a text is longer than %d bytes", maxText)
 		return
 	}
 	if s.countBytes(len(text)) {

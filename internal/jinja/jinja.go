@@ -56,16 +56,18 @@ func (d Dict) Map() map[string]any {
 // Render returns the text of a template. The values may be nil, bool, int, json.Number,
 // string, []any, Dict and Prepared.
 func (t *Template) Render(values map[string]any) (string, error) {
-	return t.render(values, maxWork)
+	return t.render(values, func(earned int) int { return min(maxWork, stepWork*(baseSteps+earned)) })
 }
 
-func (t *Template) render(values map[string]any, limit int) (string, error) {
-	s := &state{out: &strings.Builder{}, limit: limit}
+// render is Render with another budget, which limit computes from the steps that the values have earned.
+func (t *Template) render(values map[string]any, limit func(earned int) int) (string, error) {
+	s := &state{out: &strings.Builder{}}
 	top := &scope{names: maps.Clone(globals)}
 	for name, v := range values {
 		top.names[name] = s.fromGo(v)
 	}
 
+	s.limit = limit(s.earned)
 	s.run(t.body, &scope{names: map[string]any{}, outer: top})
 	if s.err != nil {
 		return "", s.err
@@ -74,19 +76,27 @@ func (t *Template) render(values map[string]any, limit int) (string, error) {
 }
 
 // Prepared is a value that has been converted for templates, which never change it. It saves time if many renderings use it.
-type Prepared struct{ value any }
+type Prepared struct {
+	value  any
+	earned int
+}
 
 // Prepare converts a value that Render accepts.
 func Prepare(v any) (Prepared, error) {
-	s := &state{limit: maxWork}
+	s := &state{}
 	value := s.fromGo(v)
-	return Prepared{value: value}, s.err
+	return Prepared{value: value, earned: s.earned}, s.err
 }
 
 // fromGo converts a Go value to a value of the template.
 func (s *state) fromGo(v any) any {
+	s.earned += valueSteps
+
 	switch v := v.(type) {
-	case nil, bool, string:
+	case nil, bool:
+		return v
+	case string:
+		s.earned += byteSteps * len(v)
 		return v
 	case int:
 		return int64(v)
@@ -100,6 +110,7 @@ func (s *state) fromGo(v any) any {
 		}
 		return number
 	case Prepared:
+		s.earned += v.earned
 		return v.value
 	case []any:
 		l := &list{items: make([]any, 0, len(v))}

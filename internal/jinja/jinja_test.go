@@ -155,7 +155,7 @@ func TestLimits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			parsed, err := Parse(template)
 			if err == nil {
-				_, err = parsed.render(nil, maxWork/16)
+				_, err = parsed.render(nil, func(int) int { return maxWork / 64 })
 			}
 
 			if err == nil || !limitError.MatchString(err.Error()) {
@@ -211,10 +211,10 @@ func TestEachOperationCostsWhatItReads(t *testing.T) {
 		}
 
 		// An operation that rejects its arguments ends the loop too, but says nothing about the cost.
-		switch _, err := template.render(values, maxWork/256); {
+		switch _, err := template.render(values, func(int) int { return maxWork / 1024 }); {
 		case err == nil:
 			t.Errorf("%s costs too little", operation)
-		case strings.Contains(err.Error(), errTooMuchWork.Error()):
+		case strings.Contains(err.Error(), "too many steps"):
 			exhausted++
 		}
 	}

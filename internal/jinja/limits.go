@@ -12,8 +12,19 @@ const (
 	maxDepth  = 100      // nested macros, values, tags and brackets
 	maxNested = 10_000   // depth of an expression's syntax tree; in a + b + c + ..., each operator adds a level
 	maxError  = 1000     // characters of an error message, which may quote a long string
-	maxWork   = 1 << 30  // units of work in one rendering, which is about a second
+	maxWork   = 1 << 32  // units of work in one rendering; Gemma 4's template needs an eighth for 1,000 messages
 )
+
+// Below maxWork, the budget of a rendering grows with the values that it gets. With a fixed budget, a template could take seconds
+// for each of a million short conversations.
+const (
+	baseSteps  = 1 << 16
+	valueSteps = 1 << 12 // for each string, number, list or mapping; a template may compare each message with all others
+	byteSteps  = 1 << 4  // for each byte of a string
+)
+
+// ErrLimit matches the error of a rendering that needs too much work, or creates too long a text.
+var ErrLimit = errors.New("the template exceeds a limit")
 
 // Each rendering has a budget of work, so that no template can hang. These are the prices of operations, in units of
 // about a nanosecond. An operation is also charged for the size of the data that it touches. If only operations were
@@ -22,7 +33,7 @@ const (
 	nodeWork   = 64  // an evaluated expression
 	stepWork   = 256 // a tag, a loop iteration, or an item that is created
 	readWork   = 8   // reading one byte of a string, or one item of a list
-	createWork = 4   // creating one byte of text; the budget thus allows 256 MiB in total
+	createWork = 16  // creating one byte of text; the budget thus allows 256 MiB in total
 )
 
 // fail stores the first error, with the current line.
@@ -32,13 +43,18 @@ func (s *state) fail(format string, args ...any) {
 	}
 }
 
-var errTooMuchWork = errors.New("the template takes too many steps, or too many on long texts; does it have an endless loop?")
+// exceed is fail for an error that matches ErrLimit.
+func (s *state) exceed(format string, args ...any) {
+	if s.err == nil {
+		s.err = fmt.Errorf("line %d: %w: %s", s.line, ErrLimit, fmt.Sprintf(format, args...))
+	}
+}
 
 // spend charges work to the rendering's budget before the work is done, and reports whether the rendering may continue.
 func (s *state) spend(work int) bool {
 	s.work += work
 	if s.work > s.limit || work > s.limit {
-		s.fail("%w", errTooMuchWork)
+		s.exceed("it takes too many steps, over %d for this input; does it have an endless loop?", s.limit/stepWork)
 	}
 	return s.err == nil
 }
@@ -70,7 +86,7 @@ func (s *state) countRead(values ...any) bool {
 // countBytes charges for a text of n bytes that is about to be created, and reports whether the rendering may continue.
 func (s *state) countBytes(n int) bool {
 	if n > maxText {
-		s.fail("a text is longer than %d bytes", maxText)
+		s.exceed("a text is longer than %d bytes", maxText)
 	}
 	return s.spend(createWork * n)
 }

@@ -225,7 +225,7 @@ func (s *state) repeat(v any, n int64) any {
 	switch v := v.(type) {
 	case string:
 		if n > maxText || !s.countBytes(len(v)*int(n)) {
-			s.fail("a text is longer than %d bytes", maxText)
+			s.exceed("a text is longer than %d bytes", maxText)
 			return ""
 		}
 		return strings.Repeat(v, int(n))
