@@ -44,9 +44,9 @@ const documentMark = "-DOCSTART-"
 // Otherwise it uses the fallback.
 func orCoNLL(fallback textOpener) textOpener {
 	return func(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
-		start, _ := r.Peek(bufferSize)
-		layout := conllLayout{numbered: numberedStart.Match(start)}
-		layout.width = layout.widthOf(string(start))
+		start := f.text.start()
+		layout := conllLayout{numbered: numberedStart.MatchString(start)}
+		layout.width = layout.widthOf(start)
 
 		setsFormat := d.DsType != "" || d.Delimiter != "" || d.Header != nil || d.Columns != nil || d.LabelPosition != ""
 		setsOtherType := d.Type != "" && d.Type != "token_cls"
@@ -60,7 +60,7 @@ func orCoNLL(fallback textOpener) textOpener {
 		}
 
 		f.note("read as CoNLL: a sentence is a record, with %s in ner_tags (ds_type sets another format)", cells)
-		return &conllReader{lineReader: lineReader{name: f.Name, r: r}, conllLayout: layout}, nil
+		return &conllReader{lineReader: lineReader{name: f.Name, r: f.text.buffered()}, conllLayout: layout}, nil
 	}
 }
 

@@ -35,19 +35,50 @@ func newCSV(f *File, _ *bufio.Reader, d job.Dataset) (rowReader, error) {
 		d.Delimiter = cmp.Or(d.Delimiter, first[len("sep="):])
 	}
 
-	if d.Delimiter == "" {
-		d.Delimiter = csvDelimiter(text.start())
-		if d.Delimiter != "," {
-			f.note("the columns are separated by %s", delimiterName(d.Delimiter))
-		}
+	if d.Delimiter != "" {
+		return newDelimited(f, text, d)
 	}
-
-	return newDelimited(f, text, d)
+	return newDetected(f, text, d, ",", csvDelimiter(start))
 }
 
 func newTSV(f *File, _ *bufio.Reader, d job.Dataset) (rowReader, error) {
-	d.Delimiter = cmp.Or(d.Delimiter, "\t")
-	return newDelimited(f, f.text, d)
+	if d.Delimiter != "" {
+		return newDelimited(f, f.text, d)
+	}
+	return newDetected(f, f.text, d, "\t", "\t")
+}
+
+// newDetected returns the table in a file whose format has a usual delimiter. It uses the likely one, unless that gives one column
+// and the text is clearly a table with another.
+func newDetected(f *File, text text, d job.Dataset, usual, likely string) (*table, error) {
+	start := text.start()
+	d.Delimiter = likely
+
+	if s := newSample(start, likely); s.hasOneColumn() {
+		other := cmp.Or(tableDelimiter(start), headerDelimiter(start))
+		if inCells := s.delimiterInCells(); other == "" && inCells != "" {
+			return nil, unevenTableError(f.Name, inCells, "delimiter", likely)
+		}
+		d.Delimiter = cmp.Or(other, likely)
+	}
+
+	if d.Delimiter != usual {
+		f.note("the columns are separated by %s", delimiterName(d.Delimiter))
+	}
+	return newDelimited(f, text, d)
+}
+
+// unevenTableError is for a file that would have one column, although its lines have a delimiter. Setting key to value keeps it so.
+func unevenTableError(file, delimiter, key, value string) error {
+	if delimiter == value {
+		err := fmt.Errorf("%s: each line is one cell in quotes, with %s inside: remove the quotes around the lines, "+
+			"or set delimiter: %q to read one column", file, delimiterName(delimiter), delimiter)
+		return job.FixableInDataset(err, key, value)
+	}
+
+	err := fmt.Errorf("%s: the lines have %s, but do not clearly form a table: set delimiter: %q if they do, or else %s: %q",
+		file, delimiterName(delimiter), delimiter, key, value)
+	return job.FixableInDataset(err, "delimiter", delimiter)
 }
 
 // newDelimited returns the table in a text whose cells are separated by d.Delimiter.
@@ -75,6 +106,10 @@ func newDelimited(f *File, text text, d job.Dataset) (*table, error) {
 // csvRows reads CSV as specified in RFC 4180. Like pandas, it also accepts quotes inside an unquoted cell. If quote
 // is "", the quote character is detected.
 func csvRows(f *File, text text, delimiter, quote string) (rowSource, error) {
+	if _, err := newCSVReader(textOf(""), delimiter, doubleQuote).Read(); err != io.EOF {
+		return nil, fmt.Errorf("%s: delimiter %q: expected neither a quote nor a line break", f.Name, delimiter)
+	}
+
 	if quote == "" {
 		quote = detectQuote(text, delimiter)
 		if quote != doubleQuote {
@@ -84,8 +119,8 @@ func csvRows(f *File, text text, delimiter, quote string) (rowSource, error) {
 
 	bareQuotes, err := checkQuotes(text, delimiter, quote)
 	if err != nil {
-		err = explainCSV(f.Name, delimiter, err)
-		if fitOf(splitRows(text, delimiter)) == 1 {
+		err = fmt.Errorf("%s:%w", f.Name, err)
+		if _, isQuote := errors.AsType[*quoteError](err); isQuote && fitOf(splitRows(text, delimiter)) == 1 {
 			err = fmt.Errorf("%w; if all quotes are text, set quotechar: %s", err, job.NoQuotes)
 			return nil, job.FixableInDataset(err, "quotechar", job.NoQuotes)
 		}
@@ -108,9 +143,11 @@ func tsvRows(f *File, text text) rowSource {
 	}
 
 	quoted := quotedRows(text, "\t", doubleQuote)
-	asWide, all := countAsWide(plain.all)
-	joinsRegularRows := asWide == all && !haveSameShape(plain, quoted)
-	if joinsRegularRows || !isStrictCSV(text, "\t", doubleQuote) {
+	joinsRegularRows := func() bool {
+		asWide, all := countAsWide(plain.all)
+		return asWide == all && !haveSameShape(plain, quoted)
+	}
+	if !isStrictCSV(text, "\t", doubleQuote) || joinsRegularRows() {
 		f.note("quotes are read as text, because they do not enclose cells as in CSV")
 		return plain
 	}
@@ -119,18 +156,19 @@ func tsvRows(f *File, text text) rowSource {
 	return quoted
 }
 
-// splitRows splits each line that is not empty at every delimiter.
+// splitRows splits each line that is not blank at every delimiter. It stops splitting a line that has too many cells.
 func splitRows(text text, delimiter string) rowSource {
 	return lineRows(text, func(line string) []string {
-		if line == "" {
+		cells := strings.SplitN(line, delimiter, min(strings.Count(line, delimiter), maxColumns)+1)
+		if len(cells) == 1 && isBlank(line) {
 			return nil
 		}
-		return strings.Split(line, delimiter)
+		return cells
 	})
 }
 
-// quotedRows reads CSV whose delimiter and quote are single characters. It treats misplaced quotes as text, so use
-// checkQuotes to find them.
+// quotedRows reads CSV whose delimiter and quote are single characters, and skips blank lines. It treats misplaced quotes as text, and
+// has no limits, so use checkQuotes first.
 func quotedRows(text text, delimiter, quote string) rowSource {
 	swap := quoteSwapper(quote)
 
@@ -140,9 +178,11 @@ func quotedRows(text text, delimiter, quote string) rowSource {
 
 		return func() (row, bool) {
 			cells, err := r.Read()
+			for err == nil && len(cells) == 1 && cells[0] != "" && isBlank(cells[0]) {
+				cells, err = r.Read()
+			}
 			if err != nil {
-				// The text has ended, or the delimiter is invalid, which checkQuotes reports.
-				return row{}, false
+				return row{}, false // With LazyQuotes, the only error is the end of the text.
 			}
 
 			for i, cell := range cells {
@@ -152,30 +192,6 @@ func quotedRows(text text, delimiter, quote string) rowSource {
 			return row{line: line, cells: cells}, true
 		}
 	}
-}
-
-// checkQuotes counts the records with a quote inside an unquoted cell. Any other violation of RFC 4180 is an error.
-func checkQuotes(text text, delimiter, quote string) (bareQuotes int, err error) {
-	r := newCSVReader(text, delimiter, quote)
-	r.ReuseRecord = true
-
-	for {
-		_, err := r.Read()
-		switch {
-		case err == io.EOF:
-			return bareQuotes, nil
-		case errors.Is(err, csv.ErrBareQuote):
-			bareQuotes++
-		case err != nil:
-			return 0, err
-		}
-	}
-}
-
-// isStrictCSV reports whether all quotes of a text are as RFC 4180 says.
-func isStrictCSV(text text, delimiter, quote string) bool {
-	bareQuotes, err := checkQuotes(text, delimiter, quote)
-	return err == nil && bareQuotes == 0
 }
 
 // newCSVReader returns a reader whose cells have the quote and the double quote exchanged.
@@ -197,18 +213,4 @@ func quoteSwapper(quote string) func(string) string {
 		return func(text string) string { return text }
 	}
 	return strings.NewReplacer(quote, doubleQuote, doubleQuote, quote).Replace
-}
-
-// explainCSV rewords an error of encoding/csv. The result rejects the whole file, because a misplaced quote may
-// have joined or cut the records after it.
-func explainCSV(name, delimiter string, err error) error {
-	var p *csv.ParseError
-	switch {
-	case !errors.As(err, &p):
-		return fmt.Errorf("%s: delimiter %q: expected neither a quote nor a line break", name, delimiter)
-	case p.StartLine != p.Line:
-		return fmt.Errorf("%s:%d: an unclosed or misplaced quote in the record that starts on line %d, at column %d",
-			name, p.Line, p.StartLine, p.Column)
-	}
-	return fmt.Errorf("%s:%d: a stray quote at column %d: quote the whole cell and double the quotes inside it", name, p.Line, p.Column)
 }

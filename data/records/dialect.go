@@ -1,6 +1,7 @@
 package records
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"strconv"
@@ -33,10 +34,11 @@ type sample struct {
 	fit             float64 // the fraction of the rows that have as many cells as the first
 }
 
-// newSample parses the first bufferSize bytes of a text into rows of cells. It drops a line that this limit cuts off.
+// newSample parses the first bufferSize bytes of a text into rows of cells, without a title. It drops a line that this limit cuts off,
+// unless that is the only one.
 func newSample(text, delimiter string) sample {
 	if len(text) >= bufferSize {
-		text = text[:strings.LastIndexByte(text[:bufferSize], '\n')+1]
+		text = text[:cmp.Or(strings.LastIndexByte(text[:bufferSize], '\n')+1, bufferSize)]
 	}
 
 	lines := textOf(text)
@@ -49,7 +51,44 @@ func newSample(text, delimiter string) sample {
 			rows = quoted
 		}
 	}
-	return sample{text: text, delimiter: delimiter, rows: slices.Collect(rows.all), fit: fitOf(rows)}
+
+	all := slices.DeleteFunc(slices.Collect(rows.all), row.isEmpty)
+	all = all[titleRows(all):]
+	return sample{text: text, delimiter: delimiter, rows: all, fit: fitOf(storedRows(all))}
+}
+
+// hasOneColumn reports whether the first row has one cell, as most others do.
+func (s sample) hasOneColumn() bool {
+	asWide, all := countAsWide(slices.Values(s.rows))
+	return all > 0 && len(s.rows[0].cells) == 1 && 2*asWide > all
+}
+
+// delimiterInCells returns a delimiter that the first cell of the first row has, and that of nearly all others, or "". It must
+// occur without a space after it, unlike in prose.
+func (s sample) delimiterInCells() string {
+	cells := column(s.rows, 0)
+	for _, delimiter := range delimiters {
+		if haveUnspaced(cells, delimiter) {
+			return delimiter
+		}
+	}
+	return ""
+}
+
+// haveUnspaced reports whether the first of several lines, and nearly all others, have a delimiter with text directly after it.
+func haveUnspaced(lines []string, delimiter string) bool {
+	has := func(line string) bool {
+		line = strings.TrimSuffix(strings.TrimSpace(line), delimiter)
+		return strings.Count(line, delimiter) > strings.Count(line, delimiter+" ")
+	}
+
+	n := 0
+	for _, line := range lines {
+		if has(line) {
+			n++
+		}
+	}
+	return n > 1 && has(lines[0]) && float64(n) >= nearlyAll*float64(len(lines))
 }
 
 // fitOf returns the fraction of the rows that have as many cells as the first row, or 0 if the first row has fewer
@@ -95,6 +134,36 @@ func csvDelimiter(text string) string {
 func tableDelimiter(text string) string {
 	for _, delimiter := range delimiters {
 		if newSample(text, delimiter).isTable() {
+			return delimiter
+		}
+	}
+	return ""
+}
+
+// headerDelimiter returns the delimiter that splits the first row into names of columns, and most rows into as many cells or more.
+// It returns "" if there is none.
+func headerDelimiter(text string) string {
+	for _, delimiter := range delimiters {
+		rows := newSample(text, delimiter).rows
+		if len(rows) < 2 || !areColumnNames(rows[0].cells) {
+			continue
+		}
+
+		wideEnough := slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return len(r.cells) < len(rows[0].cells) })
+		if 2*len(wideEnough) > len(rows) {
+			return delimiter
+		}
+	}
+	return ""
+}
+
+// unevenDelimiter returns the delimiter of a text that may be a table with some broken rows, or a very short one. It returns "" for
+// prose or code.
+func unevenDelimiter(text string) string {
+	for _, delimiter := range delimiters {
+		s := newSample(text, delimiter)
+		lines := slices.DeleteFunc(slices.Collect(strings.Lines(s.text)), isBlank)
+		if s.fit > 0.5 && s.filledColumns() >= 2 && haveUnspaced(lines, delimiter) {
 			return delimiter
 		}
 	}

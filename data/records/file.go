@@ -15,6 +15,7 @@ type File struct {
 	Classes map[string][]string // Parquet only: the class names of each label column, by class number
 
 	budget   *budget // shared by the files of one pass over a dataset
+	earlier  earlierReading
 	textUnit textUnit
 	isWanted func() bool // whether the next record must be parsed
 	text     text        // the whole text, for the formats that may be tables
@@ -52,8 +53,10 @@ func Notes(files []*File) (notes []string) {
 
 // FilesOf returns the files that the rows come from.
 func FilesOf(rows []Record) (files []*File) {
+	seen := map[*File]bool{nil: true}
 	for _, r := range rows {
-		if r.File != nil && !slices.Contains(files, r.File) {
+		if !seen[r.File] {
+			seen[r.File] = true
 			files = append(files, r.File)
 		}
 	}

@@ -1,6 +1,7 @@
 package records
 
 import (
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,6 +10,11 @@ import (
 const (
 	maxTitle     = 5    // maximum number of title rows above the header
 	comparedRows = 1000 // number of rows that header detection looks at
+	minBody      = 2    // minimum number of rows below a header that has a title
+
+	// It looks at fewer rows if they are large.
+	comparedCells = 1 << 20
+	comparedBytes = 64 << 20
 )
 
 // hasHeader reports whether the first row holds the names of the columns. It assumes a header unless the row's
@@ -21,14 +27,12 @@ func hasHeader(rows []row) bool {
 // titleRows returns how many rows of title precede the header, as is common in spreadsheets, or 0. Rows count as a
 // title if they are followed by a row that is clearly a header, and that has at least twice as many filled cells.
 func titleRows(rows []row) int {
-	const minBody = 2
-
 	widest := 0
 	for i, r := range rows[:min(len(rows), maxTitle+1)] {
 		filled := len(slices.DeleteFunc(slices.Clone(r.cells), isBlank))
 		mayBeHeader := i > 0 && filled >= 2*widest && !slices.ContainsFunc(r.cells, startsLikeNumber)
 		if mayBeHeader {
-			if votes, body := firstRowVotes(rows[i:]); votes > 1 && body >= minBody {
+			if votes, body := firstRowVotes(rows[i:]); votes+countUsualNames(r.cells) > 1 && body >= minBody {
 				return i
 			}
 		}
@@ -37,6 +41,25 @@ func titleRows(rows []row) int {
 
 	return 0
 }
+
+// usualName matches the names that the columns of datasets often have, also in the plural, or with a number or another word, as in
+// sentence1 and user_query.
+var usualName = regexp.MustCompile(`(?i)^(\pL+[_ ])?(id|text|sentence|title|subject|body|content|message|review|comment|description|` +
+	`document|article|passage|context|premise|hypothesis|question|query|prompt|instruction|input|source|system|user|` +
+	`answer|completion|response|reply|assistant|output|summary|target|translation|chosen|rejected|positive|negative|` +
+	`label|class|category|sentiment|intent|topic|tag|rating|score)s?[_ ]?\d?$`)
+
+func countUsualNames(cells []string) (n int) {
+	for _, cell := range cells {
+		if usualName.MatchString(strings.TrimSpace(cell)) {
+			n++
+		}
+	}
+	return n
+}
+
+// areColumnNames reports whether all cells could be names, and at least two are usual ones.
+func areColumnNames(cells []string) bool { return allHave(words, cells) && countUsualNames(cells) >= 2 }
 
 // firstRowVotes estimates whether the first row is a header. Each of its cells is compared with the values below it,
 // and votes for a header (positive) or for data (negative). The results are the sum of the votes, and the number of

@@ -48,9 +48,12 @@ func newTextOrTable(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) 
 		return nil, err
 	}
 
-	start, _ := r.Peek(bufferSize)
-	readTable := findTable(withNewlines(string(start)), d)
+	start := f.text.start()
+	readTable := findTable(start, d)
 	if readTable == nil {
+		if delimiter := unevenDelimiter(start); delimiter != "" && d.DsType == "" && !isPlain(d.Type) {
+			return nil, unevenTableError(f.Name, delimiter, "ds_type", "text")
+		}
 		return newText(f, r, d)
 	}
 
@@ -74,18 +77,20 @@ func newTextOrTable(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) 
 // is not a table.
 func findTable(start string, d job.Dataset) func(*File, text, job.Dataset) (*table, error) {
 	delimiter := cmp.Or(d.Delimiter, tableDelimiter(start))
-	if d.LabelPosition == "" && d.DsType == "" && delimiter != "" {
-		return func(f *File, text text, d job.Dataset) (*table, error) {
-			f.note("read as a table whose columns are separated by %s (ds_type: text reads it as plain text)", delimiterName(delimiter))
-			d.Delimiter = delimiter
-			return newDelimited(f, text, d)
-		}
-	}
-
-	if layout, ok := findLineLayout(start, d); ok {
+	if layout, ok := findLineLayout(start, d); ok && (delimiter == "" || d.LabelPosition != "") {
 		return layout.table
 	}
-	return nil
+
+	delimiter = cmp.Or(delimiter, headerDelimiter(start))
+	if delimiter == "" || d.DsType != "" {
+		return nil
+	}
+
+	return func(f *File, text text, d job.Dataset) (*table, error) {
+		f.note("read as a table whose columns are separated by %s (ds_type: text reads it as plain text)", delimiterName(delimiter))
+		d.Delimiter = delimiter
+		return newDelimited(f, text, d)
+	}
 }
 
 func isPlain(typ string) bool { return typ == "text" || typ == "completion" }
@@ -99,6 +104,7 @@ func newText(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 		return nil, err
 	}
 
+	r = f.earlier.plainText(f, r)
 	if f.textUnit == textLines {
 		return &textLineReader{lineReader: lineReader{name: f.Name, r: r}}, nil
 	}
@@ -151,7 +157,7 @@ func (t *textReader) fill() (int, error) {
 		}
 		if len(t.text) > maxRecord {
 			line := t.line + 1 + bytes.Count(t.text, []byte("\n"))
-			return 0, fmt.Errorf("%s:%d: the line is longer than %d MiB, the limit", t.name, line, maxRecord>>20)
+			return 0, fmt.Errorf("%s:%d: %w", t.name, line, tooLong("line"))
 		}
 
 		t.text = slices.Grow(t.text, 64<<10)

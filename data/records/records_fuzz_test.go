@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"regexp"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -135,7 +136,8 @@ func FuzzText(f *testing.F) {
 		}
 
 		isPlainText := utf8.Valid(data) && !bytes.Contains(data, []byte{0}) && len(data) < 1<<16
-		if text != nil && isPlainText && !bytes.HasSuffix(data, text) {
+		want := regexp.MustCompile(`\r*\n|\r`).ReplaceAll(data, []byte("\n"))
+		if text != nil && isPlainText && !bytes.HasSuffix(want, text) {
 			t.Errorf("%d bytes of text from %d", len(text), len(data))
 		}
 	})

@@ -20,14 +20,19 @@ type table struct {
 	cellIndex []int    // for each field, the index of its cell in a row
 	width     int      // number of cells per row, including omitted columns
 
-	bodyLine int       // the rows before this line are the title and the header
-	nextRow  rowCursor // yields the rows that are still to be returned as records
+	bodyLine  int       // the rows before this line are the title and the header
+	totalLine int       // the line of a last row that has totals, or 0
+	badTotal  error     // the error to return for that row, if any
+	nextRow   rowCursor // yields the rows that are still to be returned as records
 }
 
 func newTable(f *File, rows rowSource, d job.Dataset) (*table, error) {
 	t := &table{file: f, nextRow: rows()}
 
-	top := t.topRows(rows)
+	top, last, err := t.topRows(rows)
+	if err != nil {
+		return nil, err
+	}
 	if len(top) == 0 {
 		return nil, fmt.Errorf("%s: empty", f.Name)
 	}
@@ -38,31 +43,61 @@ func newTable(f *File, rows rowSource, d job.Dataset) (*table, error) {
 		return nil, err
 	}
 
+	// Excel writes semicolons in the locales that use a decimal comma.
+	defaultMark := byte('.')
+	if d.Delimiter == ";" {
+		defaultMark = ','
+	}
+
+	if t.width > 1 && last.line > t.bodyLine && mayBeTotal(last) {
+		t.totalLine = last.line
+	}
 	tallies := t.tallyColumns(rows)
+	if t.totalLine > 0 && t.checkTotal(last, rows, tallies, defaultMark) {
+		t.totalLine = 0
+		tallyRow(tallies, last)
+	}
+
 	if err := t.nameColumns(tallies, top[0].line); err != nil {
 		return nil, err
 	}
-	t.findDecimalMarks(tallies, d.Delimiter)
+	t.findDecimalMarks(tallies, defaultMark)
 	return t, nil
 }
 
-// topRows returns the first non-empty rows, for header detection. It also adds a note to the file with the number
-// of empty rows in the whole table.
-func (t *table) topRows(rows rowSource) (top []row) {
+// topRows returns the first non-empty rows, for header detection, and the last one. It returns an error if any row has too many
+// cells. It also adds a note to the file with the number of empty rows in the whole table.
+func (t *table) topRows(rows rowSource) (top []row, last row, _ error) {
 	empty := 0
+	width := 0
+	size := 0
+
 	for r := range rows.all {
-		switch {
-		case r.isEmpty():
+		if err := checkColumns(len(r.cells)); err != nil {
+			return nil, row{}, fmt.Errorf("%s:%d: %w", t.file.Name, r.line, err)
+		}
+		if r.isEmpty() {
 			empty++
-		case len(top) < maxTitle+comparedRows:
-			top = append(top, r)
+			continue
+		}
+		last = r
+
+		isEnough := len(top) >= maxTitle+comparedRows || len(top)*width > comparedCells || size > comparedBytes
+		if isEnough && len(top) > maxTitle+minBody {
+			continue
+		}
+
+		top = append(top, r)
+		width = max(width, len(r.cells))
+		for _, cell := range r.cells {
+			size += len(cell)
 		}
 	}
 
 	if empty > 0 {
 		t.file.note("%s left out", plural(empty, "empty row"))
 	}
-	return top
+	return top, last, nil
 }
 
 // withoutTitle drops the rows above the header.
@@ -110,39 +145,56 @@ func (t *table) findHeader(top []row, d job.Dataset) error {
 	return nil
 }
 
-// isInBody reports whether a row is below the header and not empty.
-func (t *table) isInBody(r row) bool { return r.line >= t.bodyLine && !r.isEmpty() }
+// isInBody reports whether a row is below the header, and neither empty nor a total.
+func (t *table) isInBody(r row) bool {
+	return r.line >= t.bodyLine && r.line != t.totalLine && !r.isEmpty()
+}
 
 // tallyColumns summarizes each column. The result is indexed like the cells of a row.
 func (t *table) tallyColumns(rows rowSource) []columnTally {
 	tallies := make([]columnTally, t.width)
 	for r := range rows.all {
-		if !t.isInBody(r) {
-			continue
-		}
-		for i := range min(len(r.cells), t.width) {
-			tallies[i].add(r.cells[i])
+		if t.isInBody(r) {
+			tallyRow(tallies, r)
 		}
 	}
 	return tallies
 }
 
+func tallyRow(tallies []columnTally, r row) {
+	for i := range min(len(r.cells), len(tallies)) {
+		tallies[i].add(r.cells[i])
+	}
+}
+
 // nameColumns names the columns, and leaves out those with neither a name nor a value.
 func (t *table) nameColumns(tallies []columnTally, headerLine int) error {
+	indexOf := make(map[string]int, t.width)
+	var unnamed []int
+
 	for i := range t.width {
 		name := t.nameOf(i, tallies[i])
 		if name == "" {
 			continue
 		}
-		if k := slices.Index(t.columns, name); k >= 0 {
+		if other, ok := indexOf[name]; ok {
 			return fmt.Errorf("%s:%d: columns %d and %d are both named %q: expected different names",
-				t.file.Name, headerLine, t.cellIndex[k]+1, i+1, name)
+				t.file.Name, headerLine, other+1, i+1, name)
+		}
+		if t.header != nil && isBlank(t.header[i]) && name == numberedName(i) {
+			unnamed = append(unnamed, i+1)
 		}
 
+		indexOf[name] = i
 		t.columns = append(t.columns, name)
 		t.cellIndex = append(t.cellIndex, i)
 	}
 
+	if len(unnamed) == 1 {
+		t.file.note("column %d has no name, and is called column%[1]d", unnamed[0])
+	} else if len(unnamed) > 1 {
+		t.file.note("%d columns have no name, and are called by their numbers, such as column%d", len(unnamed), unnamed[0])
+	}
 	if n := t.width - len(t.columns); n > 0 {
 		t.file.note("%s without a name left out", plural(n, "empty column"))
 	}
@@ -151,12 +203,11 @@ func (t *table) nameColumns(tallies []columnTally, headerLine int) error {
 
 // nameOf returns the name of the i-th column, or "" if it is left out.
 func (t *table) nameOf(i int, cells columnTally) string {
-	numbered := fmt.Sprint("column", i+1)
 	if t.header == nil {
 		if !cells.hasValue {
 			return ""
 		}
-		return numbered
+		return numberedName(i)
 	}
 
 	name := strings.TrimSpace(t.header[i])
@@ -169,11 +220,12 @@ func (t *table) nameOf(i int, cells columnTally) string {
 	case isUnnamed && hasRowNumbers:
 		return t.file.nameIndex(t.header)
 	case name == "":
-		t.file.note("column %d has no name, and is called column%[1]d", i+1)
-		return numbered
+		return numberedName(i)
 	}
 	return name
 }
+
+func numberedName(i int) string { return "column" + strconv.Itoa(i+1) }
 
 // nameIndex chooses an unused name for the column of row numbers that pandas and R write, and adds a note about it.
 func (f *File) nameIndex(taken []string) string {
@@ -185,14 +237,8 @@ func (f *File) nameIndex(taken []string) string {
 	return name
 }
 
-// findDecimalMarks records the decimal mark and the unit of each column. With semicolons as delimiters the default
-// is a decimal comma, because Excel writes semicolons in locales that use one.
-func (t *table) findDecimalMarks(tallies []columnTally, delimiter string) {
-	defaultMark := byte('.')
-	if delimiter == ";" {
-		defaultMark = ','
-	}
-
+// findDecimalMarks records the decimal mark and the unit of each column.
+func (t *table) findDecimalMarks(tallies []columnTally, defaultMark byte) {
 	t.file.decimalMarks = map[string]byte{}
 	t.file.units = map[string]string{}
 	for k, name := range t.columns {
@@ -210,6 +256,9 @@ func (t *table) next() (Record, error) {
 		}
 		if t.isInBody(r) {
 			return t.record(r)
+		}
+		if r.line == t.totalLine && t.badTotal != nil {
+			return Record{}, t.badTotal
 		}
 	}
 }
@@ -229,7 +278,12 @@ func (t *table) record(r row) (Record, error) {
 
 // listColumns returns the names of the columns for a message, and counts those that have no name.
 func (t *table) listColumns() string {
-	list := strings.Join(t.columns, ", ")
+	const maxListed = 50
+
+	list := strings.Join(t.columns[:min(len(t.columns), maxListed)], ", ")
+	if more := len(t.columns) - maxListed; more > 0 {
+		list += fmt.Sprintf(", %d more", more)
+	}
 	if unnamed := t.width - len(t.columns); unnamed > 0 {
 		list += fmt.Sprintf(", and %d without a name", unnamed)
 	}

@@ -2,9 +2,10 @@ package records
 
 import (
 	"bufio"
-	"bytes"
+	"fmt"
 	"io"
 	"strings"
+	"sync"
 )
 
 // text starts a pass over the lines of a text. A table takes several passes, and none holds the whole file in memory.
@@ -31,51 +32,85 @@ func textOf(s string) text {
 	}
 }
 
-// textOfFile returns the text of UTF-8 content, with its line endings converted as by withNewlines. An error ends a pass early,
-// and is stored in f.readErr.
+// textOfFile returns the text of UTF-8 content, with \n at the end of its lines. An error, such as a line that is too long, ends
+// this pass and all later ones, and is stored in f.readErr.
 func textOfFile(f *File, content *io.SectionReader) text {
 	newReader := func() *bufio.Reader {
 		return bufio.NewReaderSize(io.NewSectionReader(content, 0, content.Size()), bufferSize)
 	}
 
-	return func() lineCursor {
-		ending := "\r\n"
-		if !hasNewline(newReader()) {
-			ending = "\r"
+	// JSON may have longer lines, and never starts a pass.
+	findEnding := sync.OnceValue(func() byte {
+		ending, err := lineEndingOf(f.Name, newReader)
+		if err != nil {
+			f.readErr = err
 		}
+		return ending
+	})
 
+	return func() lineCursor {
+		ending := findEnding()
 		r := newReader()
+
 		return func() string {
-			line, err := r.ReadString(ending[len(ending)-1])
+			if f.readErr != nil {
+				return ""
+			}
+
+			line, err := r.ReadString(ending)
 			if notEOF(err) != nil {
 				f.readErr = err
 				return ""
 			}
 
-			if content, isWhole := strings.CutSuffix(line, ending); isWhole {
-				return content + "\n"
+			// Python's csv module writes \r\r\n on Windows, unless it is told not to.
+			if strings.HasSuffix(line, "\r\n") || (ending == '\r' && strings.HasSuffix(line, "\r")) {
+				return strings.TrimRight(line, "\r\n") + "\n"
 			}
 			return line
 		}
 	}
 }
 
-func hasNewline(r *bufio.Reader) bool {
+// lineEndingOf returns the last byte of a text's lines: \n, or \r if the text has no \n, as in Excel's "CSV (Macintosh)". It is an
+// error if a line is too long.
+func lineEndingOf(file string, newReader func() *bufio.Reader) (byte, error) {
+	endings, err := countEndings(file, newReader(), '\n')
+	if endings > 0 {
+		return '\n', err
+	}
+
+	_, err = countEndings(file, newReader(), '\r')
+	return '\r', err
+}
+
+// countEndings counts the lines that end with a byte, without keeping any. It stops at one that is too long.
+func countEndings(file string, r *bufio.Reader, ending byte) (n int, _ error) {
+	size := 0
 	for {
-		part, err := r.ReadSlice('\n')
-		if err != bufio.ErrBufferFull {
-			return bytes.HasSuffix(part, []byte("\n"))
+		part, err := r.ReadSlice(ending)
+		size += len(part)
+		if size > maxRecord+len("\r\n") {
+			return n, fmt.Errorf("%s:%d: %w", file, n+1, tooLong("line"))
+		}
+
+		if err == nil {
+			n++
+			size = 0
+		} else if err != bufio.ErrBufferFull {
+			return n, notEOF(err)
 		}
 	}
 }
 
-// withNewlines converts the line endings of a text to \n.
+var newlines = strings.NewReplacer("\r\r\n", "\n", "\r\n", "\n", "\r", "\n")
+
+// withNewlines converts the line ends of Windows and of old Macs to \n, as Python does when it reads a text.
 func withNewlines(text string) string {
-	// Excel's "CSV (Macintosh)" ends its lines with \r alone.
-	if !strings.Contains(text, "\n") {
-		return strings.ReplaceAll(text, "\r", "\n")
+	if !strings.Contains(text, "\r") {
+		return text
 	}
-	return strings.ReplaceAll(text, "\r\n", "\n")
+	return newlines.Replace(text)
 }
 
 // lines yields the lines of a new pass.
@@ -120,6 +155,9 @@ func (t text) changed(change func(number int, line string) string) text {
 
 // reader returns the bytes of a new pass.
 func (t text) reader() io.Reader { return &lineStream{next: t()} }
+
+// buffered returns the bytes of a new pass.
+func (t text) buffered() *bufio.Reader { return bufio.NewReaderSize(t.reader(), bufferSize) }
 
 type lineStream struct {
 	next lineCursor

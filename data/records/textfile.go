@@ -3,9 +3,11 @@ package records
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"carillon/data/cache"
 	"carillon/job"
@@ -32,7 +34,7 @@ func opensText(newReader textOpener, reads passes) opener {
 		}
 
 		reader, err := newReader(f, r, d)
-		if err != nil {
+		if err := cmp.Or(f.readErr, err); err != nil {
 			return nil, nil, errors.Join(err, cleanup.Close())
 		}
 		return reader, cleanup, nil
@@ -42,6 +44,11 @@ func opensText(newReader textOpener, reads passes) opener {
 // openText returns the text of a file in UTF-8, without a byte order mark. With severalPasses, it also sets f.text. It appends
 // what must be closed afterwards to cleanup.
 func openText(f *File, in *io.SectionReader, encoding string, reads passes, cleanup *closers) (*bufio.Reader, error) {
+	encoding, err := f.earlier.encodingOf(f.Name, in, encoding)
+	if err != nil {
+		return nil, err
+	}
+
 	decompressed, err := decompress(f.Name, in)
 	if err != nil {
 		return nil, err
@@ -88,6 +95,8 @@ func checkIsText(file string, r *bufio.Reader, encoding string) error {
 	}
 
 	marked, _ := byteOrderMarkOf(r)
+	isUTF16 := strings.HasPrefix(without(strings.ToLower(cmp.Or(marked, encoding)), "-_"), "utf16")
+
 	switch {
 	case startsWith(r, "PAR1\x15"):
 		return fmt.Errorf("%s:1: a Parquet file: expected a name that ends in .parquet, or ds_type: parquet", file)
@@ -95,8 +104,8 @@ func checkIsText(file string, r *bufio.Reader, encoding string) error {
 		return fmt.Errorf("%s:1: a zip file, perhaps of Excel: expected a name that ends in .xlsx, or ds_type: xlsx", file)
 	case bytes.HasPrefix(start, []byte{0, 0}), len(start) == 4 && bytes.HasSuffix(start, []byte{0, 0}):
 		return fmt.Errorf("%s:1: zero bytes (UTF-32, or not text): expected UTF-8", file)
-	case encoding == "" && marked == "" && bytes.Contains(start, []byte{0}):
-		// Zero bytes are valid UTF-8, so no later check would notice them.
+	case !isUTF16 && bytes.Contains(start, []byte{0}):
+		// Zero bytes are valid in the other encodings, so no later check would notice them.
 		err := fmt.Errorf("%s:1: zero bytes (UTF-16 without a byte order mark, or not text): expected UTF-8, "+
 			"or the file's encoding in the key encoding", file)
 		return job.FixableInDataset(err, "encoding", "utf-16le", "utf-16be")
