@@ -126,6 +126,7 @@ func EvaluateData(ctx context.Context, m *predict.Model, d *Data, options Option
 		if err := evaluateAnswers(ctx, m, r, options); err != nil {
 			return r, err
 		}
+		r.AnswerFault = r.answerFault(predict.NewTokens(m))
 	}
 
 	if len(r.measured()) == 0 {

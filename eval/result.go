@@ -82,6 +82,9 @@ type Result struct {
 	// Unlabeled means that the records have no answers. The outcomes then have only predictions, and Scores has
 	// only counts.
 	Unlabeled bool
+	// AnswerFault says how the generated answers have failed as a whole, such as "all its answers are empty", or is "". Such a
+	// model beats no baseline.
+	AnswerFault string
 
 	scoring         job.Scoring                  // the keys that the outcomes were scored with
 	start           *Result                      // the result of the init_from model, for a task without labels

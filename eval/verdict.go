@@ -27,6 +27,7 @@ func (r *Result) Judged() metrics.Scores {
 	if s.Headline != nil {
 		s.Comparisons = comparisons(r, s)
 	}
+	s.Discount(r.AnswerFault)
 	return s
 }
 

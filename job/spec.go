@@ -33,6 +33,8 @@ type Model struct {
 	// method full.
 	ReinitWeights bool `json:"reinit_weights"`
 	AddedTokens
+	// NewTokenIDs are the tokens that the job teaches its base model, in order: the added ones, and those that it has never learned.
+	NewTokenIDs []int32 `json:"new_token_ids,omitempty"`
 
 	// BF16 multiplies matrices in bfloat16. Sums, norms, softmax and the trained parameters stay in float32. Only for GPUs
 	// and TPUs.
@@ -325,6 +327,9 @@ type Optimization struct {
 	// HeadLearningRate is the peak learning rate of the output layer of a classification or regression head; 0 uses
 	// LearningRate.
 	HeadLearningRate float64 `json:"head_learning_rate,omitempty"`
+	// TokenLearningRate is the peak learning rate of the embeddings of [new tokens](../guides/chat.md#new-tokens), which then have no
+	// weight decay; 0 trains them like the other weights.
+	TokenLearningRate float64 `json:"token_learning_rate,omitempty"`
 	// LRScheduler is the learning rate schedule after the warmup: linear, cosine, constant, cosine_with_min_lr or
 	// [warmup_stable_decay](../guides/long-jobs.md#schedules), as in transformers.
 	LRScheduler string `json:"lr_scheduler"`

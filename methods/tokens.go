@@ -31,6 +31,11 @@ func (l LoRA) tokensOf(path string) []int {
 	return nil
 }
 
+// TokensIn returns the ids whose rows the tensor with a key has, in its order. The key ends in TrainableTokensSuffix.
+func (l LoRA) TokensIn(key string) []int {
+	return l.tokensOf(strings.TrimSuffix(key, TrainableTokensSuffix))
+}
+
 // HasTrainableToken reports whether trainable_token_indices has a token for the module at path.
 func (l LoRA) HasTrainableToken(path string, token int32) bool {
 	return slices.Contains(l.tokensOf(path), int(token))

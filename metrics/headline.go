@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -29,6 +30,8 @@ type Headline struct {
 	// Standing says whether the model has learned anything: Better, Unclear, NoBetter or FarWorse than the baseline.
 	// It is empty if both are perfect, or if the model is ahead in its loss but behind in Metric.
 	Standing Standing `json:"standing,omitempty"`
+	// AnswerFault is set if Standing is Unclear because of the model's answers (Scores.Discount).
+	AnswerFault string `json:"answer_fault,omitempty"`
 }
 
 // Main returns s.Headline. If that is nil, it returns the task's default metric, without an interval or a baseline.
@@ -130,7 +133,7 @@ func (h Headline) Doubt() string {
 	var reason string
 	switch h.Standing {
 	case Unclear:
-		reason = fmt.Sprintf("with %s, its lead over %s may be due to chance", evidence, h.Baseline)
+		reason = cmp.Or(h.AnswerFault, fmt.Sprintf("with %s, its lead over %s may be due to chance", evidence, h.Baseline))
 	case NoBetter:
 		reason = h.Baseline + " is about as good, or better"
 	case FarWorse:
@@ -162,6 +165,7 @@ func MeanOverSeeds(runs []Headline) Headline {
 
 		if slices.Index(worstLast, h.Standing) > slices.Index(worstLast, mean.Standing) {
 			mean.Standing = h.Standing
+			mean.AnswerFault = h.AnswerFault
 		}
 	}
 	return mean

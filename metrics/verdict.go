@@ -70,6 +70,8 @@ type Comparison struct {
 
 	// LacksPrefix means that the baseline is a base model that got none of its task prefixes, so a lead over it proves nothing.
 	LacksPrefix bool `json:"lacks_prefix,omitempty"`
+	// AnswerFault is what Scores.Discount has found wrong with the model's answers.
+	AnswerFault string `json:"answer_fault,omitempty"`
 	// Untested means that only the two scores are known. Groups is then 0, and Margin is the smallest difference that matters.
 	Untested bool `json:"untested,omitempty"`
 }
@@ -81,9 +83,10 @@ const MinGroups = 6
 // Decided returns a copy of c whose Standing is computed from the scores, the margin and the number of clusters.
 func (c Comparison) Decided() Comparison {
 	hasTooFew := c.Groups < MinGroups && !c.Untested
+	leadIsVoid := c.LacksPrefix || c.AnswerFault != ""
 
 	switch gain := c.Gain(); {
-	case hasTooFew || math.Abs(gain) <= c.Margin || (gain > 0 && c.LacksPrefix):
+	case hasTooFew || math.Abs(gain) <= c.Margin || (gain > 0 && leadIsVoid):
 		c.Standing = Unclear
 	case gain > 0:
 		c.Standing = Better
@@ -123,6 +126,8 @@ func (c Comparison) Claim() string { return "the model " + claims[c.Standing] + 
 // Reason says what a difference of the scores must exceed, or why it proves nothing.
 func (c Comparison) Reason() string {
 	switch {
+	case c.AnswerFault != "":
+		return c.AnswerFault
 	case c.Untested:
 		return "the nodes measured both losses during training, without a significance test"
 	case c.LacksPrefix:
@@ -149,6 +154,27 @@ func (s Scores) Verdict() string {
 		return ""
 	}
 	return s.Strongest().String()
+}
+
+// Discount takes back each claim that the model is better than a baseline, because its generated answers have a fault, such as "all
+// its answers are empty". It does nothing if fault is "".
+func (s *Scores) Discount(fault string) {
+	if fault == "" {
+		return
+	}
+
+	for i, c := range s.Comparisons {
+		if c.Gain() > 0 {
+			c.AnswerFault = fault
+			s.Comparisons[i] = c.Decided()
+		}
+	}
+	slices.SortStableFunc(s.Comparisons, StrongestFirst)
+
+	if h := s.Headline; h != nil && h.Standing != NoBetter && h.Standing != FarWorse {
+		h.Standing = Unclear
+		h.AnswerFault = fault
+	}
 }
 
 // Fitted returns the comparisons whose baseline is a linear model that was fitted to the training set, or nil.

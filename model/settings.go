@@ -21,7 +21,7 @@ type Settings struct {
 	Mixed bool
 
 	// The learning rates only determine the multipliers in Param.Rate, because a session runs no optimizer.
-	LearningRate, HeadLearningRate float64
+	LearningRate, HeadLearningRate, TokenLearningRate float64
 
 	// RefuseUnmatched makes it an error if a module pattern, an exclusion or a layer number of the method matches nothing.
 	RefuseUnmatched bool
@@ -30,16 +30,17 @@ type Settings struct {
 // SettingsOf returns the settings of a job.
 func SettingsOf(spec job.Spec) Settings {
 	return Settings{
-		Model:            spec.Model,
-		Tokenization:     spec.Tokenization,
-		Objective:        spec.Objective,
-		Tuning:           spec.Tuning,
-		Batching:         spec.Batching,
-		AllReduce:        spec.AllReduce,
-		Mixed:            spec.Mixed,
-		LearningRate:     spec.LearningRate,
-		HeadLearningRate: spec.HeadLearningRate,
-		RefuseUnmatched:  spec.InitFrom == "",
+		Model:             spec.Model,
+		Tokenization:      spec.Tokenization,
+		Objective:         spec.Objective,
+		Tuning:            spec.Tuning,
+		Batching:          spec.Batching,
+		AllReduce:         spec.AllReduce,
+		Mixed:             spec.Mixed,
+		LearningRate:      spec.LearningRate,
+		HeadLearningRate:  spec.HeadLearningRate,
+		TokenLearningRate: spec.TokenLearningRate,
+		RefuseUnmatched:   spec.InitFrom == "",
 	}
 }
 

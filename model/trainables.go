@@ -60,6 +60,8 @@ func layOut(m *Model, method nn.Method, task task, o outline) *trainables {
 		if task.headRate > 0 && methods.InOutputLayer(d.Name) {
 			t.params[i].Rate = task.headRate
 		}
+		t.params[i].NewTokens = newTokenSpans(d, t.params[i].Offset, task.newTokens, m.arch.Describe(), method)
+		t.params[i].TokenRate = task.tokenRate
 	}
 
 	size := bucketSize

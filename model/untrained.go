@@ -1,6 +1,7 @@
 package model
 
 import (
+	"math"
 	"slices"
 
 	"carillon/internal/safetensors"
@@ -33,29 +34,70 @@ const (
 // The result is false if the weights cannot be opened. Reporting that is left to Inspect. If they have not been downloaded, the error
 // is a *safetensors.MissingError that names the rows to fetch.
 func CannotLearnToken(settings Settings, token int32) (bool, error) {
-	traits := Traits(settings.BaseModel)
-	if settings.ReinitWeights || settings.trainsLogit(traits, token) {
+	if settings.ReinitWeights || settings.trainsLogit(Traits(settings.BaseModel), token) {
 		return false, nil
 	}
+	return IsUntrainedToken(settings.BaseModel, token)
+}
 
-	files, err := safetensors.OpenDir(settings.BaseModel)
+// IsUntrainedToken reports whether the model in dir never learned a token. It fails as CannotLearnToken does.
+func IsUntrainedToken(dir string, token int32) (bool, error) {
+	return ofHead(dir, func(files *safetensors.Dir, head safetensors.Info) (bool, error) {
+		if int(token) >= head.Shape[0] {
+			return false, nil
+		}
+		return isUntrainedRow(files, head, int(token))
+	})
+}
+
+// TokenScale returns the root mean square of the weights from which the model in dir computes its tokens' logits, or of its token
+// embeddings if it has no such head. It fails as CannotLearnToken does, with 0 for false.
+func TokenScale(dir string) (float64, error) {
+	return ofHead(dir, func(files *safetensors.Dir, head safetensors.Info) (float64, error) {
+		rows, err := files.Rows(head.Name, sampleRows(head.Shape[0]))
+		if err != nil {
+			return 0, err
+		}
+
+		origin := make([]float32, head.Shape[1])
+		sum := 0.0
+		for _, row := range rows {
+			sum += squaredDistance(row, origin)
+		}
+		return math.Sqrt(sum / float64(len(rows)*len(origin))), nil
+	})
+}
+
+// ofHead returns what measure finds in the matrix [vocabulary, width] of a model's head, or the zero value if it cannot be opened.
+func ofHead[T any](dir string, measure func(*safetensors.Dir, safetensors.Info) (T, error)) (none T, _ error) {
+	files, err := safetensors.OpenDir(dir)
 	if err != nil {
-		return false, nil //nolint:nilerr // Inspect reports it.
+		return none, nil //nolint:nilerr // Inspect reports it.
 	}
 	defer files.Close()
 
+	traits := Traits(dir)
 	head := traits.LMHead
-	if traits.Tied {
+	if traits.Tied || head == "" {
 		head = traits.Table
 	}
 
 	for _, tensor := range files.Tensors() {
-		isHead := traits.ParamName(tensor.Name) == head+".weight" && len(tensor.Shape) == 2 && tensor.DType.Float()
-		if isHead && int(token) < tensor.Shape[0] {
-			return isUntrainedRow(files, tensor, int(token))
+		if traits.ParamName(tensor.Name) == head+".weight" && len(tensor.Shape) == 2 && tensor.DType.Float() {
+			return measure(files, tensor)
 		}
 	}
-	return false, nil
+	return none, nil
+}
+
+// sampleRows returns the rows that stand for a matrix with some rows in total.
+func sampleRows(total int) (sample []int) {
+	n := min(total, meanSample)
+	for i := range n {
+		first := i - i%meanRun
+		sample = append(sample, first*total/n+i%meanRun)
+	}
+	return sample
 }
 
 // isUntrainedRow reports whether a row of a matrix [vocabulary, width] is nearly equal to another one, or to the mean of all.
@@ -69,14 +111,7 @@ func isUntrainedRow(files *safetensors.Dir, matrix safetensors.Info, row int) (b
 		}
 	}
 
-	var sample []int
-	n := min(total, meanSample)
-	for i := range n {
-		first := i - i%meanRun
-		sample = append(sample, first*total/n+i%meanRun)
-	}
-
-	rows, err := files.Rows(matrix.Name, slices.Concat([]int{row}, neighbors, sample))
+	rows, err := files.Rows(matrix.Name, slices.Concat([]int{row}, neighbors, sampleRows(total)))
 	if err != nil {
 		return false, err
 	}

@@ -80,13 +80,18 @@ func (p *Plan) planTokens(ctx context.Context, env run.Env, tok *tokenizer.Token
 		return err
 	}
 
+	reserved, err := p.reservedTokens(ctx, env, tok)
+	if err != nil {
+		return err
+	}
+
+	toLearn := slices.Compact(slices.Sorted(slices.Values(slices.Concat(untrained, reserved, newTokens))))
+	if err := p.noteNewTokens(ctx, env, toLearn); err != nil {
+		return err
+	}
+
 	if p.choosesTrainableTokens() {
-		// The recipe may list a token that the base model has only reserved.
-		reserved, err := p.unlearnable(ctx, env, p.listedTokens(tok))
-		if err != nil {
-			return err
-		}
-		if err := p.addTrainableTokens(ctx, tok, slices.Concat(untrained, reserved, newTokens)); err != nil {
+		if err := p.addTrainableTokens(ctx, tok, toLearn); err != nil {
 			return err
 		}
 
@@ -102,14 +107,38 @@ func (p *Plan) planTokens(ctx context.Context, env run.Env, tok *tokenizer.Token
 	return p.noteSpecialTargets(ctx, tok, ids)
 }
 
-// listedTokens returns the ids of the recipe's tokens and additional special tokens.
-func (p *Plan) listedTokens(tok *tokenizer.Tokenizer) (ids []int32) {
+// reservedTokens returns those of the recipe's tokens and additional special tokens that the base model has, but never learned.
+func (p *Plan) reservedTokens(ctx context.Context, env run.Env, tok *tokenizer.Tokenizer) (ids []int32, _ error) {
 	for _, text := range slices.Concat(p.Spec.Tokens, p.Spec.SpecialTokens[job.AdditionalSpecialTokens]) {
-		if id, ok := tok.ID(text); ok {
+		id, ok := tok.ID(text)
+		if !ok {
+			continue
+		}
+
+		isUntrained, err := withRows(ctx, env, func() (bool, error) { return model.IsUntrainedToken(p.Spec.BaseModel, id) })
+		if err != nil {
+			return nil, err
+		}
+		if isUntrained {
 			ids = append(ids, id)
 		}
 	}
-	return ids
+	return ids, nil
+}
+
+// noteNewTokens records the tokens that get a learning rate of their own, and what its default depends on.
+func (p *Plan) noteNewTokens(ctx context.Context, env run.Env, tokens []int32) (err error) {
+	// An adapter has learned its tokens, and to random weights all tokens are equally new.
+	if len(tokens) == 0 || p.Spec.InitFrom != "" || p.Spec.ReinitWeights {
+		if p.Spec.TokenLearningRate > 0 && p.parent == nil {
+			p.warn("token_learning_rate has no effect, because the job has no new tokens to learn")
+		}
+		return nil
+	}
+
+	p.facts.Base.NewTokens = tokens
+	p.facts.Base.TokenScale, err = withRows(ctx, env, func() (float64, error) { return model.TokenScale(p.Spec.BaseModel) })
+	return err
 }
 
 // unlearnable returns those of some tokens that the job's model could never generate.
@@ -142,9 +171,6 @@ func (p *Plan) addTrainableTokens(ctx context.Context, tok *tokenizer.Tokenizer,
 	if len(tokens) == 0 {
 		return nil
 	}
-
-	slices.Sort(tokens)
-	tokens = slices.Compact(tokens)
 
 	var ids []int
 	for _, id := range tokens {

@@ -28,20 +28,23 @@ func withWeightsIfNeeded(env run.Env, makePlan func(run.Env) (*Plan, error)) (*P
 	return makePlan(env)
 }
 
-// cannotLearnToken calls model.CannotLearnToken, and fetches the rows of the language model's head that it reads.
-func (p *Plan) cannotLearnToken(ctx context.Context, env run.Env, token int32) (bool, error) {
-	settings := model.SettingsOf(p.Spec)
-	cannot, err := model.CannotLearnToken(settings, token)
+// withRows calls read, and fetches the rows of the base model's weights that it misses.
+func withRows[T any](ctx context.Context, env run.Env, read func() (T, error)) (T, error) {
+	result, err := read()
 
 	missing, ok := errors.AsType[*safetensors.MissingError](err)
 	if !ok {
-		return cannot, err
+		return result, err
 	}
 
 	if err := env.Hub().FetchRows(ctx, missing); err != nil {
-		return false, err
+		return result, err
 	}
-	return model.CannotLearnToken(settings, token)
+	return read()
+}
+
+func (p *Plan) cannotLearnToken(ctx context.Context, env run.Env, token int32) (bool, error) {
+	return withRows(ctx, env, func() (bool, error) { return model.CannotLearnToken(model.SettingsOf(p.Spec), token) })
 }
 
 // WithWeights returns p if its base model's weights are on this machine. Otherwise it downloads them, and returns a copy of p.

@@ -149,3 +149,6 @@ func (m *Model) OpenBeside(ctx context.Context, dir string) (*Model, error) {
 	}
 	return m.loader.openBeside(ctx, m, dir)
 }
+
+// NewTokens returns the ordinary tokens that a model's training has added to its base model.
+func NewTokens(m *Model) []string { return m.addedTokens.Tokens }

@@ -29,6 +29,7 @@ import (
 	"carillon/model/devices"
 	"carillon/model/steptime"
 	"carillon/train"
+	"carillon/train/optim"
 )
 
 // compiler loads a job's base model, and compiles it for a real backend.
@@ -270,7 +271,12 @@ func (c compiler) load(used []*backend.Backend, settings model.Settings, spread 
 func paramsOf(session *model.Session) (out []train.Param) {
 	for _, p := range session.Params() {
 		size := safetensors.Info{Shape: p.Shape}.Size()
-		out = append(out, train.Param{Name: p.Name, Offset: p.Offset, Size: size, Decay: p.Decay, Rate: p.Rate})
+		param := train.Param{Name: p.Name, Offset: p.Offset, Size: size, Decay: p.Decay, Rate: p.Rate}
+
+		for _, rows := range p.NewTokens {
+			param.Parts = append(param.Parts, optim.ParamGroup{From: rows.From, To: rows.To, Rate: p.TokenRate})
+		}
+		out = append(out, param)
 	}
 	return out
 }

@@ -29,7 +29,7 @@ func whole(t *testing.T) job.Spec {
 func TestIdentityStaysTheSame(t *testing.T) {
 	s := whole(t)
 	id := Identity(s, [32]byte{1}, [32]byte{2})
-	const want = "634635b55565414e5f677297bbe0a978546d35a7b2748f8434b8508c0e1dd82d"
+	const want = "b1f135a82366a0d790147ff0063e3ae3e23809d64810a8cb99f018a62d532634"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}

@@ -27,6 +27,13 @@ func optimizerKeys() []key {
 			remote:  anyValue,
 		},
 		{
+			name:   "token_learning_rate",
+			doc:    "[by the size of the embeddings and the number of steps](../guides/chat.md#new-tokens), if that is above `learning_rate`",
+			choose: chooseTokenLearningRate,
+			bounds: between(0, 1e6),
+			remote: anyValue,
+		},
+		{
 			name:   "lr_scheduler",
 			value:  "cosine",
 			reason: "as in Axolotl",
@@ -264,4 +271,30 @@ func chooseHeadLearningRate(r *resolver) (any, string) {
 		return nil, ""
 	}
 	return rate, "for the new head"
+}
+
+// chooseTokenLearningRate lets the rows of new tokens, which start alike, get as far apart as those of the other tokens. Adam moves a
+// weight by about the rate in each step, whatever its size, and the embeddings of T5 are a thousand times those of Llama. So the rate
+// is relative to their size, and falls with the root of the steps, as in Adafactor (Shazeer and Stern, 2018,
+// https://arxiv.org/abs/1804.04235, section 8). Noise then moves a row equally far in a job of any length.
+func chooseTokenLearningRate(r *resolver) (any, string) {
+	const reach = 0.3
+
+	rows := r.facts.Tokens.Epoch.Count
+	if rows == 0 || r.facts.Base.TokenScale == 0 {
+		return nil, ""
+	}
+
+	batching := job.Batching{Lanes: r.batchSize(), MicroBatchSize: 1, NumEpochs: r.spec.NumEpochs, MaxSteps: r.spec.MaxSteps}
+	if r.spec.CanContinue() {
+		// The job must stay the same when max_steps is raised.
+		batching.MaxSteps = 0
+		batching.NumEpochs = r.epochsForData()
+	}
+
+	rate := twoDigits(reach * r.facts.Base.TokenScale / math.Sqrt(float64(max(1, batching.TotalSteps(rows)))))
+	if rate <= r.spec.LearningRate {
+		return nil, ""
+	}
+	return rate, "for the new tokens"
 }

@@ -210,6 +210,7 @@ func (e *evaluator) score(ctx context.Context, m *predict.Model, d *eval.Data, r
 	r.Scores = e.scoresOf(result)
 	if losses, known := e.nodeLosses(); known && result.Sampled && e.Spec.StartsUnchanged() {
 		e.takeNodeScores(ctx, losses)
+		r.Scores.Discount(result.AnswerFault)
 	}
 
 	if e.SavePredictions {

@@ -31,7 +31,7 @@ func ParseMethods(list string) (methods []string, err error) {
 var perMethodKeys = []string{
 	"learning_rate", "lr_scheduler", "num_epochs", "max_steps", "warmup_ratio", "warmup_steps", "weight_decay", "max_grad_norm",
 	"adam_beta1", "adam_beta2", "adam_epsilon", "unfrozen_parameters", "layer_lr_decay", "neftune_noise_alpha", "gradient_checkpointing",
-	"head_learning_rate", "batch_size",
+	"head_learning_rate", "token_learning_rate", "batch_size",
 }
 
 // ParseSettings sorts recipe changes by their scope. "seed=1" applies to all methods, and is returned in all.

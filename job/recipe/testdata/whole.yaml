@@ -78,6 +78,7 @@ load_in_8bit: false
 gradient_checkpointing: true
 learning_rate: 2e-4
 head_learning_rate: 2e-3
+token_learning_rate: 4e-3
 lr_scheduler: linear
 warmup_ratio: 0.03
 weight_decay: 0.01
