@@ -29,15 +29,15 @@ func prepareLabelLists(ctx context.Context, c *Corpus, settings taskSettings, fa
 		maps.Copy(found, listed)
 	}
 
-	facts.Labels = settings.Labels
-	if len(facts.Labels) == 0 {
-		facts.Labels = c.inFileOrder(sortedLabels(found))
+	names := sortedLabels(found)
+	labels, err := c.chooseLabels(settings.Labels, names)
+	if err != nil {
+		return err
 	}
 
-	for _, label := range sortedLabels(found) {
-		if !slices.Contains(facts.Labels, label) {
-			return &UnlistedLabelError{Listed: facts.Labels, Label: label, Where: "a label of " + found[label]}
-		}
+	facts.Labels = labels
+	if unlisted := without(names, labels); len(unlisted) > 0 {
+		return &UnlistedLabelError{Listed: labels, Label: unlisted[0], Where: "a label of " + found[unlisted[0]]}
 	}
 	if len(facts.Labels) < 2 {
 		return errors.New("the examples have the labels " + quoteNames(facts.Labels) + ": expected two or more")

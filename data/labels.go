@@ -80,20 +80,59 @@ func (s exampleSet) nameClasses(labels []string) bool {
 // renameClasses replaces each class oldNames[i] by labels[i], and reports whether it replaced any. It does nothing if the
 // two lists differ in length or share a name.
 func (s exampleSet) renameClasses(oldNames, labels []string) (renamed bool) {
-	isShared := func(name string) bool {
-		return slices.ContainsFunc(labels, func(label string) bool { return spellingKey(label) == spellingKey(name) })
+	spellings := map[string]bool{}
+	for _, label := range labels {
+		spellings[spellingKey(label)] = true
 	}
+
+	isShared := func(name string) bool { return spellings[spellingKey(name)] }
 	if len(oldNames) != len(labels) || slices.ContainsFunc(oldNames, isShared) {
 		return false
 	}
 
+	numbers := positions(oldNames)
 	for i, x := range s {
-		if number := slices.Index(oldNames, x.Label); number >= 0 {
+		if number, ok := numbers[x.Label]; ok {
 			s[i].Label = labels[number]
 			renamed = true
 		}
 	}
 	return renamed
+}
+
+// positions returns the first index of each name.
+func positions(names []string) map[string]int {
+	indexes := make(map[string]int, len(names))
+	for i, name := range slices.Backward(names) {
+		indexes[name] = i
+	}
+	return indexes
+}
+
+// without returns the names that are not among others, in their order.
+func without(names, others []string) []string {
+	indexes := positions(others)
+
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		_, isOther := indexes[name]
+		return isOther
+	})
+}
+
+// maxClasses limits the classes or labels of a job. docs/reference/datasets.md lists it. Only tests change it.
+var maxClasses = 100_000
+
+// chooseLabels returns a job's labels: those that the recipe lists, or else those found in the data, which are sorted.
+func (c *Corpus) chooseLabels(listed, found []string) ([]string, error) {
+	if n := max(len(listed), len(found)); n > maxClasses {
+		return nil, fmt.Errorf("there are %d classes, and the limit is %d: they may be answers, ids or numbers; check output and type",
+			n, maxClasses)
+	}
+
+	if len(listed) > 0 {
+		return listed, nil
+	}
+	return c.inFileOrder(found), nil
 }
 
 // fileClasses returns the class names that the first dataset's file declares, indexed by class number, or nil.
@@ -107,7 +146,8 @@ func (c *Corpus) fileClasses() []string {
 // inFileOrder returns the labels in the order in which the first dataset's file declares its classes. If the file does
 // not declare all of them, it returns labels unchanged.
 func (c *Corpus) inFileOrder(labels []string) []string {
-	ordered := slices.DeleteFunc(slices.Clone(c.fileClasses()), func(name string) bool { return !slices.Contains(labels, name) })
+	unused := without(c.fileClasses(), labels)
+	ordered := without(c.fileClasses(), unused)
 	if !slices.Equal(slices.Sorted(slices.Values(ordered)), slices.Sorted(slices.Values(labels))) {
 		return labels
 	}

@@ -45,9 +45,11 @@ func (s exampleSet) mergeSpellings(ctx context.Context, labels []string) (merged
 	}
 
 	chosen := chooseSpellings(counts, labels)
+	inRecipe := positions(labels)
 	renamed := map[string]string{}
 	for _, label := range slices.Sorted(maps.Keys(counts)) {
-		if to := chosen[spellingKey(label)]; to != label && !slices.Contains(labels, label) {
+		_, isInRecipe := inRecipe[label]
+		if to := chosen[spellingKey(label)]; to != label && !isInRecipe {
 			renamed[label] = to
 			merged = append(merged, Spelling{Label: label, Class: to, Examples: counts[label]})
 		}

@@ -57,15 +57,16 @@ func prepareClasses(_ context.Context, c *Corpus, settings taskSettings, facts *
 		counts[label] = 0
 	}
 
-	facts.Labels = settings.Labels
-	if len(facts.Labels) == 0 {
-		facts.Labels = c.inFileOrder(sortedLabels(counts))
+	names := sortedLabels(counts)
+	labels, err := c.chooseLabels(settings.Labels, names)
+	if err != nil {
+		return err
 	}
-	for _, label := range sortedLabels(counts) {
-		if !slices.Contains(facts.Labels, label) {
-			where := "the label of " + plural(counts[label], "training example")
-			return &UnlistedLabelError{Listed: facts.Labels, Label: label, Where: where}
-		}
+
+	facts.Labels = labels
+	if unlisted := without(names, labels); len(unlisted) > 0 {
+		where := "the label of " + plural(counts[unlisted[0]], "training example")
+		return &UnlistedLabelError{Listed: labels, Label: unlisted[0], Where: where}
 	}
 	if len(facts.Labels) < 2 {
 		return fmt.Errorf("every training example has the label %s: expected two classes or more%s",

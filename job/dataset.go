@@ -65,6 +65,8 @@ type Dataset struct {
 	Encoding string `json:"encoding,omitempty"`
 	// Sheet is the name of the sheet of an Excel file.
 	Sheet string `json:"sheet,omitempty"`
+	// MaxExpandedGB raises the [size that the files may expand to](datasets.md#limits), in GB. It is not part of the job identity.
+	MaxExpandedGB float64 `json:"max_expanded_gb,omitempty"`
 	// FieldNegative is the field with one or more negatives (documents that do not answer the query), for type
 	// retrieval. A name such as negative_1 also selects negative_2, negative_3 and so on.
 	FieldNegative string `json:"field_negative,omitempty"`
@@ -208,6 +210,7 @@ func (d Dataset) InFileOf(o Dataset) Dataset {
 	d.QuoteChar = o.QuoteChar
 	d.LabelPosition = o.LabelPosition
 	d.Field = o.Field
+	d.MaxExpandedGB = o.MaxExpandedGB
 	return d
 }
 

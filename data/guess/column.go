@@ -7,7 +7,6 @@ import (
 	"strings"
 	"unicode"
 
-	"carillon/data/ordered"
 	"carillon/data/records"
 	"carillon/data/schema"
 )
@@ -95,7 +94,7 @@ func profile(all []records.Record, named ...string) (list columns, omitted int) 
 // eachLeaf calls visit with a field's name and value. If the value is an object with fields, it visits those instead, under
 // names such as translation.en.
 func eachLeaf(name string, value any, visit func(name string, value any)) {
-	object, _ := value.(ordered.Object)
+	object, _ := records.InnerColumns(name, value)
 	if len(object) == 0 {
 		visit(name, value)
 		return

@@ -13,14 +13,16 @@ import (
 
 // A dataset is copied to the disk, so a small file must not expand to a huge one. It may expand to minBudget bytes, or to budgetRatio
 // times its size if that is more. Text compresses to a tenth at best, and padded token IDs to a few thousandths.
-const budgetRatio = 1000
-
-var minBudget int64 = 512e6 // Only tests change it.
+// Only tests change these.
+var (
+	minBudget   int64 = 512e6
+	budgetRatio int64 = 1000
+)
 
 // These sizes in bytes are counted for parts that take time and space, although they have little or no text.
 const (
 	minValueSize  = 4
-	minRecordSize = 128
+	minRecordSize = 256
 )
 
 // budget limits the bytes that one pass over the files of a dataset produces.
@@ -54,6 +56,22 @@ func (b *budget) spend(n int64) error {
 	return err
 }
 
+// spendDecompressed counts n bytes of decompressed content. It returns an error if they do not fit.
+func (b *budget) spendDecompressed(n int64) error {
+	b.decompressed += n
+	if b.decompressed > b.limit() {
+		return b.exceeded()
+	}
+	return nil
+}
+
+// valuesInMemory returns how many values a file may have that is parsed as a whole, although it holds many records.
+func (b *budget) valuesInMemory() int {
+	const parsedValueSize = 64
+
+	return max(maxValues, int(b.limit()/parsedValueSize))
+}
+
 func (b *budget) exceeded() error {
 	const raiseBy = 10
 
@@ -75,36 +93,51 @@ type meteredReader struct {
 
 func (m *meteredReader) Read(p []byte) (int, error) {
 	n, err := m.r.Read(p)
-	m.budget.decompressed += int64(n)
-
-	if m.budget.decompressed > m.budget.limit() {
-		return 0, fmt.Errorf("%s: %w", m.name, m.budget.exceeded())
+	if err := m.budget.spendDecompressed(int64(n)); err != nil {
+		return 0, fmt.Errorf("%s: %w", m.name, err)
 	}
 	return n, err
 }
 
-// textSize returns the size that is counted for a value whose text has n bytes.
+// textSize returns the bytes that are counted for a value whose text has n bytes.
 func textSize(n int) int64 { return int64(max(n, minValueSize)) }
 
-// sizeOf returns the size that is counted for a value, including the values in it.
-func sizeOf(value any) int64 {
-	size := int64(minValueSize)
+// recordSize measures a record. Its bytes are those of its names and its values, and so roughly its length in JSON.
+type recordSize struct {
+	bytes  int64
+	values int
+}
+
+func sizeOfRecord(r Record) (s recordSize) {
+	for name, value := range r.Fields {
+		s.bytes += int64(len(name))
+		s.add(value)
+	}
+	return s
+}
+
+// add counts a value, and the values in it.
+func (s *recordSize) add(value any) {
+	text := 0
 
 	switch v := value.(type) {
 	case string:
-		return textSize(len(v))
+		text = len(v)
 	case json.Number:
-		return textSize(len(v))
+		text = len(v)
 	case []byte:
-		return textSize(len(v))
+		text = len(v)
 	case []any:
 		for _, item := range v {
-			size += sizeOf(item)
+			s.add(item)
 		}
 	case ordered.Object:
 		for _, f := range v {
-			size += int64(len(f.Key)) + sizeOf(f.Value)
+			s.bytes += int64(len(f.Key))
+			s.add(f.Value)
 		}
 	}
-	return size
+
+	s.bytes += textSize(text)
+	s.values++
 }

@@ -29,18 +29,6 @@ func tooExpanded(decompressed, compressed int64) bool {
 	return decompressed > alwaysExpanded && decompressed/maxExpansion > compressed
 }
 
-// countingReader counts the bytes that are read.
-type countingReader struct {
-	io.Reader
-	n int64
-}
-
-func (c *countingReader) Read(p []byte) (int, error) {
-	n, err := c.Reader.Read(p)
-	c.n += int64(n)
-	return n, err
-}
-
 // compression is a supported compression of whole files. The zero value means none.
 type compression struct {
 	name, extension string
@@ -55,8 +43,7 @@ var compressions = []compression{
 // decompress returns a reader of the decompressed file. The compression follows from the
 // name's extension, and the first bytes must agree with it.
 func decompress(name string, in io.Reader) (io.ReadCloser, error) {
-	counter := &countingReader{Reader: in}
-	r := bufio.NewReaderSize(counter, 1<<16)
+	r := bufio.NewReaderSize(in, 1<<16)
 	start, err := r.Peek(4)
 	if err != nil && err != io.EOF {
 		return nil, fmt.Errorf("%s: %w", name, err)
@@ -81,19 +68,17 @@ func decompress(name string, in io.Reader) (io.ReadCloser, error) {
 		return nil, fmt.Errorf("%s: not compressed with %s, as its extension says: it starts with % x", name, expected, start)
 	}
 
-	return newDecompressor(name, expected, r, counter)
+	return newDecompressor(name, expected, r)
 }
 
 // decompressor adds the file's name to the errors of the compression libraries.
 type decompressor struct {
 	name, compression string
 	r                 io.ReadCloser
-	counter           *countingReader // counts the bytes read from the compressed file
-	content           int64           // decompressed bytes so far
 }
 
-func newDecompressor(name, compression string, in io.Reader, counter *countingReader) (io.ReadCloser, error) {
-	d := &decompressor{name: name, compression: compression, counter: counter}
+func newDecompressor(name, compression string, in io.Reader) (io.ReadCloser, error) {
+	d := &decompressor{name: name, compression: compression}
 
 	if compression == "gzip" {
 		r, err := gzip.NewReader(in)
@@ -114,13 +99,6 @@ func newDecompressor(name, compression string, in io.Reader, counter *countingRe
 
 func (d *decompressor) Read(p []byte) (int, error) {
 	n, err := d.r.Read(p)
-	d.content += int64(n)
-
-	if tooExpanded(d.content, d.counter.n) {
-		return 0, fmt.Errorf(
-			"%s: the content has more than %d times the size of the file, the limit: if that is right, decompress it first",
-			d.name, maxExpansion)
-	}
 	return n, d.explain(err)
 }
 

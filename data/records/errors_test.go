@@ -242,9 +242,7 @@ func TestRecordsThatAreTooLong(t *testing.T) {
 
 // A small file that decompresses to a huge one ends with an error long before the memory is full.
 func TestFilesThatGrowTooMuch(t *testing.T) {
-	full := alwaysExpanded
-	defer func() { alwaysExpanded = full }()
-	alwaysExpanded = 1 << 20
+	lowerBudget(t)
 
 	row := `{"text":"` + strings.Repeat("a", 1<<12) + "\"}\n"
 	rows := strings.Repeat(row, 1000)
@@ -266,8 +264,13 @@ func TestFilesThatGrowTooMuch(t *testing.T) {
 		"x.jsonl.gz":  string(compress(t, "x.gz", []byte(rows))),
 		"x.parquet":   table.String(),
 	} {
-		_, errs := readRecords(t, job.Dataset{Path: file(t, name, data)})
-		if len(errs) != 1 || !strings.Contains(errs[0].Error(), "more than 200 times the size of the file") {
+		path := file(t, name, data)
+		if got, errs := readRecords(t, job.Dataset{Path: path, MaxExpandedGB: 0.1}); errs != nil || len(got) < 1000 {
+			t.Errorf("%s with a raised limit: %d records, errors %v", name, len(got), errs)
+		}
+
+		_, errs := readRecords(t, job.Dataset{Path: path})
+		if len(errs) != 1 || !strings.Contains(errs[0].Error(), "the limit: if that is right, raise max_expanded_gb") {
 			t.Errorf("%s of %d bytes: errors %v; want one that names the limit", name, len(data), errs)
 		}
 	}

@@ -5,11 +5,14 @@ import (
 	"fmt"
 )
 
-// The limits of one record. With maxRecord, they bound the memory that it takes. docs/reference/datasets.md lists them.
+// The limits of one record bound the memory that it takes. docs/reference/datasets.md lists them.
 const (
 	maxNesting = 100     // levels of lists and objects, counting the record itself
 	maxColumns = 100_000 // fields at the top level
 )
+
+// maxRecord limits the bytes of a record or a line. Only tests change it.
+var maxRecord = 256 << 20
 
 // maxValues limits the values in a record at all levels. A parsed value takes about 40 bytes, however short its text is. Only tests
 // change it.
@@ -37,4 +40,38 @@ func checkColumns(n int) error {
 		return fmt.Errorf("there are more than %d columns, %w", maxColumns, errLimit)
 	}
 	return nil
+}
+
+// limiter charges each record of a file to the budget, and turns one that exceeds a limit into an *Error. Readers check the limits
+// themselves only where they would otherwise allocate too much.
+type limiter struct {
+	rowReader
+	file *File
+}
+
+func (l limiter) next() (Record, error) {
+	r, err := l.rowReader.next()
+	if _, isBadRecord := errors.AsType[*Error](err); err != nil && !isBadRecord {
+		return r, err
+	}
+
+	size := sizeOfRecord(r)
+	if err := l.file.budget.spend(max(size.bytes, minRecordSize)); err != nil {
+		return Record{}, fmt.Errorf("%s: %w", l.file.Name, err)
+	}
+
+	if exceeded := checkRecord(r, size); exceeded != nil {
+		return Record{File: l.file}, &Error{From: r.From, Err: exceeded}
+	}
+	return r, err
+}
+
+func checkRecord(r Record, size recordSize) error {
+	switch {
+	case size.bytes > int64(maxRecord):
+		return tooLong("record")
+	case size.values > maxValues:
+		return tooManyValues("record")
+	}
+	return checkColumns(len(r.Fields))
 }

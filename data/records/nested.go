@@ -51,18 +51,24 @@ var nestedLists = func() (keys [][]byte) {
 // unnester flattens the records that match one of the nestings, so that each example becomes a record.
 type unnester struct {
 	rowReader
-	waiting []Record
+
+	outer    Record // the record that holds the examples
+	list     string // the key of their list
+	examples []leaf
+	done     int // how many of them have been returned
 }
 
 func (u *unnester) next() (Record, error) {
-	if len(u.waiting) == 0 {
+	if u.done == len(u.examples) {
 		r, err := u.rowReader.next()
 		if err != nil {
 			return r, err
 		}
 
-		u.waiting = unnest(r)
-		if u.waiting == nil {
+		u.outer = r
+		u.done = 0
+		u.examples, u.list = unnest(r)
+		if u.examples == nil {
 			// In a flat record, a plain list of answers may hold the options of a multiple-choice question.
 			if _, isObject := r.Fields["answers"].(ordered.Object); isObject {
 				r = withAnswerColumn(r)
@@ -71,49 +77,61 @@ func (u *unnester) next() (Record, error) {
 		}
 	}
 
-	r := u.waiting[0]
-	u.waiting = u.waiting[1:]
-	return r, nil
+	example := u.examples[u.done]
+	u.done++
+
+	r := recordOf(example.object(), fmt.Sprintf("%s, item %d of %q", u.outer.From, u.done, u.list))
+	r.File = u.outer.File
+	return withAnswerColumn(r), nil
 }
 
-// unnest returns one record for each example nested in r, or nil if r matches none of the known layouts.
-func unnest(r Record) (all []Record) {
+// unnest returns the examples nested in r and the key of their list, or nil if r matches none of the known layouts.
+func unnest(r Record) (examples []leaf, list string) {
 	for _, n := range nestings {
 		if r.Fields[n.path[0]] == nil {
 			continue
 		}
 
-		examples, ok := leaves(r.object(), n.path)
-		if !ok || len(examples) == 0 || examples[0].Map()[n.required] == nil {
+		examples, ok := leaves(nil, r.object(), n.path)
+		if !ok || len(examples) == 0 {
+			continue
+		}
+		if required, _ := examples[0].object().Get(n.required); required == nil {
 			continue
 		}
 
 		list := n.path[len(n.path)-1]
 		r.File.note("each item of %q is a record, with the fields of the objects around it", list)
-		for i, example := range examples {
-			from := fmt.Sprintf("%s, item %d of %q", r.From, i+1, list)
-			item := recordOf(example, from)
-			item.File = r.File
-			all = append(all, withAnswerColumn(item))
-		}
-		return all
+		return examples, list
 	}
-	return nil
+	return nil, ""
 }
 
-// leaves flattens the nested lists along a path of JSON keys. Each result inherits the fields of the objects around
+// leaf is a nested example. It shares the fields around it with its siblings, because a copy for each could fill the memory.
+type leaf struct {
+	around []ordered.Object // from the outermost
+	own    ordered.Object
+}
+
+// object returns the example with the fields that it inherits.
+func (l leaf) object() ordered.Object { return append(slices.Concat(l.around...), l.own...) }
+
+// leaves flattens the nested lists of an object along a path of JSON keys. Each result inherits the fields of the objects around
 // it: with the path ["qas"], {context, qas: [{question}]} becomes [{context, question}]. ok is false if a key of the
 // path does not hold a list of objects.
-func leaves(object ordered.Object, path []string) (all []ordered.Object, ok bool) {
+func leaves(around []ordered.Object, object ordered.Object, path []string) (all []leaf, ok bool) {
 	if len(path) == 0 {
-		return []ordered.Object{object}, true
+		return []leaf{{around: around, own: object}}, true
 	}
 
-	items, isList := object.Map()[path[0]].([]any)
+	value, _ := object.Get(path[0])
+	items, isList := value.([]any)
 	if !isList {
 		return nil, false
 	}
-	around := slices.DeleteFunc(slices.Clone(object), func(p ordered.Field) bool { return p.Key == path[0] })
+
+	others := slices.DeleteFunc(slices.Clone(object), func(p ordered.Field) bool { return p.Key == path[0] })
+	around = append(slices.Clip(around), others)
 
 	for _, item := range items {
 		inner, isObject := item.(ordered.Object)
@@ -121,7 +139,7 @@ func leaves(object ordered.Object, path []string) (all []ordered.Object, ok bool
 			return nil, false
 		}
 
-		below, ok := leaves(slices.Concat(around, inner), path[1:])
+		below, ok := leaves(around, inner, path[1:])
 		if !ok {
 			return nil, false
 		}

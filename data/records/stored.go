@@ -143,7 +143,7 @@ func (w *Writer) noteField(name string, value any) (isFirst bool) {
 		isFirst = true
 	}
 
-	if object, ok := value.(ordered.Object); ok {
+	if object, ok := InnerColumns(name, value); ok {
 		for _, pair := range object {
 			isFirst = w.noteField(name+"."+pair.Key, pair.Value) || isFirst
 		}

@@ -55,7 +55,7 @@ func openText(f *File, in *io.SectionReader, encoding string, reads passes, clea
 	}
 	*cleanup = append(*cleanup, decompressed.Close)
 
-	r := bufio.NewReaderSize(decompressed, bufferSize)
+	r := bufio.NewReaderSize(f.budget.meter(f.Name, decompressed), bufferSize)
 	if err := checkIsText(f.Name, r, encoding); err != nil {
 		return nil, err
 	}

@@ -18,11 +18,34 @@ func LookUp(fields map[string]any, name string) (any, bool) {
 	}
 
 	outer, inner, _ := strings.Cut(name, ".")
-	object, ok := fields[outer].(ordered.Object)
-	if !ok || inner == "" {
+	return lookUpIn(fields[outer], inner)
+}
+
+// lookUpIn is LookUp for a value, which has fields only if it is an object.
+func lookUpIn(value any, name string) (any, bool) {
+	object, ok := value.(ordered.Object)
+	if !ok || name == "" {
 		return nil, false
 	}
-	return LookUp(object.Map(), inner)
+	if v, ok := object.Get(name); ok {
+		return v, true
+	}
+
+	outer, inner, _ := strings.Cut(name, ".")
+	value, _ = object.Get(outer)
+	return lookUpIn(value, inner)
+}
+
+// InnerColumns returns the value of the column name if it is an object whose fields count as columns, such as translation.en. They
+// do not if the name is very long, because each of them would repeat it.
+func InnerColumns(name string, value any) (object ordered.Object, ok bool) {
+	const longestName = 200
+
+	if len(name) > longestName {
+		return nil, false
+	}
+	object, ok = value.(ordered.Object)
+	return object, ok
 }
 
 // Describe describes a value for an error message, such as "a list" or "the number 3".

@@ -20,18 +20,20 @@ const zipMagic = "PK\x03\x04"
 // workbook is an Excel file.
 type workbook struct {
 	*excelize.File
-	size       int64        // file size in bytes
-	dateStyles map[int]bool // cached results of isDateStyle, by style ID
+	budget     *budget
+	texts      map[string]string // the long texts of the cells so far
+	dateStyles map[int]bool      // cached results of isDateStyle, by style ID
 }
 
 // openXLSX reads one sheet of an Excel file as a table.
 func openXLSX(f *File, in *io.SectionReader, d job.Dataset) (rowReader, io.Closer, error) {
-	at, size, err := randomAccess(f.Name, in)
+	whole, closer, err := decompressWhole(f.Name, in, f.budget)
 	if err != nil {
 		return nil, nil, err
 	}
+	defer closer.Close()
 
-	rows, err := readSheet(f, io.NewSectionReader(at, 0, size), d.Sheet)
+	rows, err := readSheet(f, whole, d.Sheet)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", f.Name, err)
 	}
@@ -48,14 +50,22 @@ func readSheet(f *File, in *io.SectionReader, sheet string) (rows []row, err err
 		}
 	}()
 
-	limit := max(alwaysExpanded, maxExpansion*in.Size())
+	if err := spendUnzipped(f.budget, in); err != nil {
+		return nil, err
+	}
+
+	limit := f.budget.limit()
 	file, err := excelize.OpenReader(in, excelize.Options{UnzipSizeLimit: limit, UnzipXMLSizeLimit: limit})
 	if err != nil {
 		return nil, fmt.Errorf("not an Excel file that can be read (%w): expected .xlsx without a password", err)
 	}
 	defer file.Close()
 
-	b := workbook{File: file, size: in.Size(), dateStyles: map[int]bool{}}
+	if err := checkRows(file); err != nil {
+		return nil, err
+	}
+
+	b := workbook{File: file, budget: f.budget, texts: map[string]string{}, dateStyles: map[int]bool{}}
 	if sheet, err = b.choose(f, sheet); err != nil {
 		return nil, err
 	}
@@ -101,10 +111,10 @@ func (b workbook) rows(sheet string) ([]row, error) {
 	return rectangle(rows), nil
 }
 
-// cells returns the cells of a sheet by row number. Empty cells take no space in the file, but they do in memory, so
-// a small file with a few far-apart cells could exhaust the memory. cells returns an error before that happens.
+// cells returns the cells of a sheet by row number. Empty cells and repeated texts take almost no space in the file, so a small
+// file could exhaust the memory. cells returns an error before that happens.
 func (b workbook) cells(sheet string, o excelize.Options) (map[int][]string, error) {
-	const cellBytes = 16
+	const cellBytes = 16 // a string without its text
 
 	it, err := b.Rows(sheet)
 	if err != nil {
@@ -114,24 +124,46 @@ func (b workbook) cells(sheet string, o excelize.Options) (map[int][]string, err
 
 	rows := map[int][]string{}
 	width := 0
+	var textBytes int64
 	for line := 1; it.Next(); line++ {
-		cells, err := it.Columns(o)
-		width = max(width, len(cells))
-		paddedBytes := cellBytes * int64(width) * int64(len(rows))
-		if line > excelize.TotalRows || tooExpanded(paddedBytes, b.size) {
-			err = fmt.Errorf("the cells have more than %d times the size of the file, the limit: if that is right, save it as CSV",
-				maxExpansion)
+		if line > excelize.TotalRows {
+			return nil, fmt.Errorf("sheet %q: %w", sheet, excelize.ErrMaxRows)
 		}
 
+		cells, err := it.Columns(o)
 		if err != nil {
 			return nil, fmt.Errorf("sheet %q, row %d: %w", sheet, line, err)
 		}
-		if len(cells) > 0 {
-			rows[line] = cells
+		if len(cells) == 0 {
+			continue
+		}
+
+		for i, text := range cells {
+			textBytes += int64(len(text))
+			cells[i] = b.shared(text)
+		}
+		rows[line] = cells
+		width = max(width, len(cells))
+
+		if err := b.budget.check(textBytes + cellBytes*int64(width)*int64(len(rows))); err != nil {
+			return nil, fmt.Errorf("sheet %q, row %d: %w", sheet, line, err)
 		}
 	}
 
 	return rows, it.Error()
+}
+
+// shared returns the one copy of a text that all its cells share. excelize makes a copy for each.
+func (b workbook) shared(text string) string {
+	const shortText = 32 // The map's entry would take more.
+
+	if len(text) <= shortText {
+		return text
+	}
+	if _, ok := b.texts[text]; !ok {
+		b.texts[text] = text
+	}
+	return b.texts[text]
 }
 
 // rectangle sorts rows by line number, and pads them with empty cells to the same width.

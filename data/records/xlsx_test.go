@@ -77,9 +77,9 @@ func workbookWithXML(t *testing.T, rows string) []byte {
 }
 
 func TestXLSXThatGrowsTooMuch(t *testing.T) {
-	rows := `<row r="1"><c r="XFD1"><v>1</v></c></row>` + strings.Repeat(`<row><c><v>1</v></c></row>`, 1000)
+	rows := `<row r="1"><c r="XFD1"><v>1</v></c></row>` + strings.Repeat(`<row><c><v>1</v></c></row>`, 2000)
 	_, errs := readRecords(t, job.Dataset{Path: file(t, "x.xlsx", string(workbookWithXML(t, rows)))})
-	if len(errs) != 1 || !strings.Contains(errs[0].Error(), "more than 200 times the size of the file") {
+	if len(errs) != 1 || !strings.Contains(errs[0].Error(), "expands to more than 0.512 GB, the limit") {
 		t.Errorf("errors %v; want one that names the limit", errs)
 	}
 }

@@ -135,6 +135,7 @@ func identityFields(s job.Spec) map[string]any {
 		datasets, _ := m[list].([]any)
 		for _, d := range datasets {
 			delete(d.(map[string]any), "path")
+			delete(d.(map[string]any), "max_expanded_gb")
 		}
 	}
 

@@ -86,6 +86,13 @@ func datasetKeys() []key {
 		{name: "datasets.field", doc: "the only list of objects", remote: anyValue},
 		{name: "datasets.encoding", doc: "detected among UTF-8, UTF-16 and Windows-1252", remote: anyValue},
 		{name: "datasets.sheet", doc: "the first", remote: anyValue},
+		{
+			name:            "datasets.max_expanded_gb",
+			doc:             "0.512, or 1,000 times the size of the files if that is more",
+			bounds:          nonNegative,
+			outsideIdentity: true,
+			remote:          func(job.Spec) string { return "a request cannot raise the server's limits" },
+		},
 		{name: "datasets.field_negative", doc: "negative, neg or negative_1", remote: anyValue},
 		{name: "datasets.field_system", doc: "system", remote: anyValue},
 		{name: "datasets.field_messages", doc: "messages or conversations", remote: anyValue},

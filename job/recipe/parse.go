@@ -34,6 +34,10 @@ func parseYAML(text []byte) (*yaml.Node, error) {
 	if err := d.Decode(&more); !errors.Is(err, io.EOF) {
 		return nil, errors.New("more than one YAML document; expected one")
 	}
+
+	if err := checkAliases(&doc); err != nil {
+		return nil, err
+	}
 	return followAlias(doc.Content[0]), nil
 }
 
@@ -271,7 +275,7 @@ func (p *parser) readMap(v reflect.Value, name string, n *yaml.Node) {
 	v.Set(reflect.MakeMap(v.Type()))
 	for pair := range slices.Chunk(n.Content, 2) {
 		value := reflect.New(v.Type().Elem()).Elem()
-		p.readValue(value, name+"."+pair[0].Value, pair[1])
+		p.readValue(value, fmt.Sprintf("%s.%.200s", name, pair[0].Value), pair[1]) // Each item of a list repeats its name.
 		v.SetMapIndex(reflect.ValueOf(pair[0].Value), value)
 	}
 }
