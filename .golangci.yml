@@ -83,6 +83,10 @@ linters:
           deny:
             - pkg: github.com/parquet-go/
               desc: one place knows what users' files look like
+            - pkg: github.com/apache/arrow-go/
+              desc: one place knows what users' files look like
+            - pkg: github.com/google/flatbuffers
+              desc: only for checking the metadata of Arrow files
             - pkg: github.com/xuri/
               desc: one place knows what users' files look like
         compression:
@@ -90,6 +94,8 @@ linters:
           deny:
             - pkg: github.com/klauspost/compress
               desc: one place reads users' compressed files, and one compresses shards for the store
+            - pkg: github.com/andybalholm/brotli
+              desc: only for the pages of Parquet files
         renameio:
           files: ["!$test", "!${config-path}/internal/durable/*.go"]
           deny:

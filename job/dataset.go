@@ -15,8 +15,8 @@ import (
 
 // Dataset is one source of examples.
 type Dataset struct {
-	// Path is a file, a glob pattern with * and ?, a directory of files or of class directories, or the name of a dataset on the
-	// Hugging Face Hub (USER/NAME or USER/NAME@REVISION). Files, patterns and directories of files can also be
+	// Path is a file, a glob pattern with * and ?, a directory of files, of class directories or from `save_to_disk`, or the name
+	// of a dataset on the Hugging Face Hub (USER/NAME or USER/NAME@REVISION). Files, patterns and directories of files can also be
 	// [in S3](../guides/data.md#data-in-s3): s3://BUCKET/KEY.
 	Path string `json:"path"`
 	// Type is the type of the records: completion, prompt_completion, alpaca, preference, chat_preference, prompt,
@@ -42,9 +42,10 @@ type Dataset struct {
 	// Replay marks a dataset that only serves to limit forgetting. It is never used for validation, and does not affect the
 	// input format.
 	Replay bool `json:"replay,omitempty"`
-	// DsType is the file format: json, jsonl, csv, tsv, xlsx, parquet or text.
+	// DsType is the file format: json, jsonl, csv, tsv, xlsx, parquet, arrow or text.
 	DsType string `json:"ds_type,omitempty"`
-	// Split is the split of a Hub dataset. Slices work for files too: `train[:500]`, `train[10%:20%]`.
+	// Split is the split of a Hub dataset, or of a DatasetDict from `save_to_disk`. Slices work for files too:
+	// `train[:500]`, `train[10%:20%]`.
 	Split string `json:"split,omitempty"`
 	// Name is the configuration of a Hub dataset that has several.
 	Name string `json:"name,omitempty"`
@@ -95,7 +96,7 @@ type Dataset struct {
 }
 
 // FileTypes are the values of ds_type. Package records has a format for each.
-var FileTypes = []string{"json", "jsonl", "csv", "tsv", "xlsx", "parquet", "text"}
+var FileTypes = []string{"json", "jsonl", "csv", "tsv", "xlsx", "parquet", "arrow", "text"}
 
 // NoQuotes is the value of quotechar that turns quoting off.
 const NoQuotes = "none"

@@ -17,18 +17,6 @@ import (
 // the zstd program.
 const maxWindow = 128 << 20
 
-// maxExpansion is the largest accepted compression ratio. A dataset is copied to the disk, so a small file must not
-// expand to a huge one. Ordinary text compresses to a tenth at best.
-const maxExpansion = 200
-
-// alwaysExpanded is the decompressed size in bytes up to which any ratio is accepted. Only tests change it.
-var alwaysExpanded int64 = 64 << 20
-
-// tooExpanded reports whether decompressing a file exceeds the limits above. Both sizes are in bytes.
-func tooExpanded(decompressed, compressed int64) bool {
-	return decompressed > alwaysExpanded && decompressed/maxExpansion > compressed
-}
-
 // compression is a supported compression of whole files. The zero value means none.
 type compression struct {
 	name, extension string

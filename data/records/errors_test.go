@@ -140,6 +140,7 @@ func TestFileErrors(t *testing.T) {
 		{"x.parquet", "a,b\n1,2", false, `x.parquet: not a Parquet file: it starts with 61 2c 62 0a, expected PAR1`},
 		{"x.parquet", "PARE" + parquet[4:], false, `x.parquet: encrypted Parquet files are not supported`},
 		{"x.parquet", "PAR1" + strings.Repeat("\xff", 60) + "\x3c\x00\x00\x00PAR1", false, `x.parquet: broken Parquet: `},
+		{"x.csv", "ARROW1\x00\x00", false, `x.csv:1: an Arrow file: expected a name that ends in .arrow, or ds_type: arrow`},
 		{"x.csv", parquet, false, `x.csv:1: a Parquet file: expected a name that ends in .parquet, or ds_type: parquet`},
 
 		{"x.jsonl", "version https://git-lfs.github.com/spec/v1\n", false, `x.jsonl: the file is a Git LFS pointer: run git lfs pull`},
@@ -172,8 +173,8 @@ func TestFileErrors(t *testing.T) {
 		{"x.xlsx", "PK", false, `x.xlsx: not an Excel file that can be read`},
 		{
 			"x.xls", "PK", false,
-			`x.xls: .xls files are not supported: expected .csv, .json, .jsonl, .ndjson, .parquet, .text, .tsv, .txt, .xlsx, ` +
-				`also with .gz or .zst; unpack or convert the file`,
+			`x.xls: .xls files are not supported: expected .arrow, .csv, .feather, .json, .jsonl, .ndjson, .parquet, .text, .tsv, ` +
+				`.txt, .xlsx, also with .gz or .zst; unpack or convert the file`,
 		},
 		{"x.tar.gz", "\x1f\x8b", false, `x.tar.gz: .tar files are not supported`},
 	} {

@@ -12,7 +12,7 @@ import (
 type File struct {
 	Name    string
 	Notes   []string            // decisions to show to the user, such as the detected delimiter
-	Classes map[string][]string // Parquet only: the class names of each label column, by class number
+	Classes map[string][]string // Parquet and Arrow only: the class names of each label column, by class number
 
 	budget   *budget // shared by the files of one pass over a dataset
 	earlier  earlierReading

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/internal/bounded"
 	"carillon/internal/hub"
 	"carillon/job"
 )
@@ -61,14 +62,14 @@ func findFiles(ctx context.Context, client hub.Client, d job.Dataset, progress P
 
 	isPath := exists || isS3 || strings.ContainsAny(d.Path, wildcards)
 	switch {
-	case isPath && d.SplitName() != "train":
-		return nil, fmt.Errorf("split: %s; only Hub datasets have splits other than train: name the split's files in path", d.Split)
 	case isPath && d.Name != "":
 		return nil, fmt.Errorf("name: %s; only Hub datasets have configurations: leave it out", d.Name)
 	case isS3:
 		return s3Files(ctx, d, progress)
 	case exists && info.IsDir():
 		return dirFiles(d)
+	case isPath && checkNoSplit(d) != nil:
+		return nil, checkNoSplit(d)
 	case exists:
 		return []dataFile{localFile(filepath.Dir(d.Path), d.Path)}, nil
 	case isPath:
@@ -85,6 +86,15 @@ func findFiles(ctx context.Context, client hub.Client, d job.Dataset, progress P
 		}
 	}
 	return nil, withoutPath(statErr)
+}
+
+// checkNoSplit returns an error if the dataset asks for a split of files that have none.
+func checkNoSplit(d job.Dataset) error {
+	if d.SplitName() != "train" {
+		return fmt.Errorf("split: %s; only Hub datasets and a saved DatasetDict have splits other than train: "+
+			"name the split's files in path", d.Split)
+	}
+	return nil
 }
 
 // withoutPath removes the path from an error's text, because the caller prefixes the error with the same path.
@@ -131,7 +141,7 @@ func matchingFiles(pattern string) ([]dataFile, error) {
 	if !strings.HasPrefix(filepath.Base(pattern), ".") {
 		paths = slices.DeleteFunc(paths, func(p string) bool { return strings.HasPrefix(filepath.Base(p), ".") })
 	}
-	if len(paths) == 0 {
+	if paths = withoutDescriptions(paths); len(paths) == 0 {
 		return nil, errNoMatch
 	}
 	slices.Sort(paths)
@@ -152,19 +162,11 @@ func matchingFiles(pattern string) ([]dataFile, error) {
 	return files, nil
 }
 
-// dirFiles returns a directory's data files, sorted.
+// dirFiles returns a directory's data files.
 func dirFiles(d job.Dataset) ([]dataFile, error) {
 	entries, err := os.ReadDir(d.Path)
 	if err != nil {
 		return nil, err
-	}
-
-	classes, err := openClassDirs(d, entries)
-	if err != nil {
-		return nil, err
-	}
-	if classes != nil {
-		return []dataFile{{classes: classes}}, nil
 	}
 
 	var names []string
@@ -174,8 +176,19 @@ func dirFiles(d job.Dataset) ([]dataFile, error) {
 		}
 	}
 
+	if !isSaved(names) {
+		classes, err := openClassDirs(d, entries)
+		if err != nil {
+			return nil, err
+		}
+		if classes != nil {
+			return []dataFile{{classes: classes}}, checkNoSplit(d)
+		}
+	}
+
 	pathOf := func(name string) string { return filepath.Join(d.Path, name) }
-	if names, err = dataFilesAmong(names, d.DsType, pathOf); err != nil {
+	read := func(name string) ([]byte, error) { return bounded.ReadFile(pathOf(name), bounded.Config) }
+	if names, err = filesOfDirectory(names, read, d, pathOf); err != nil {
 		return nil, err
 	}
 
@@ -184,6 +197,19 @@ func dirFiles(d job.Dataset) ([]dataFile, error) {
 		files[i] = localFile(d.Path, pathOf(name))
 	}
 	return files, nil
+}
+
+// filesOfDirectory returns the data files of a directory on a disk or in a bucket, in the order of their records. names are all its
+// files, sorted.
+func filesOfDirectory(names []string, read readFunc, d job.Dataset, pathOf func(pattern string) string) ([]string, error) {
+	if isSaved(names) {
+		return savedFiles(names, read, d)
+	}
+
+	if err := cmp.Or(checkNoSplit(d), checkNoCache(names)); err != nil {
+		return nil, err
+	}
+	return dataFilesAmong(withoutDescriptions(names), d.DsType, pathOf)
 }
 
 // dataFilesAmong returns the data files among the files of a directory. If their formats differ, or some are for training and some

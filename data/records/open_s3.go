@@ -1,6 +1,7 @@
 package records
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"path"
 	"strings"
 
+	"carillon/internal/bounded"
 	"carillon/job"
 	"carillon/objstore"
 	"carillon/objstore/open"
@@ -44,20 +46,20 @@ func s3Files(ctx context.Context, d job.Dataset, progress Progress) ([]dataFile,
 	return files, nil
 }
 
-// findObjects returns the objects that a key or a pattern selects, sorted. Their keys are root followed by a name.
+// findObjects returns the objects that a key or a pattern selects, in order. Their keys are root followed by a name.
 func findObjects(ctx context.Context, bucket objstore.Reader, pattern string, d job.Dataset) (root string, names []string, err error) {
 	wildcardAt := strings.IndexAny(pattern, wildcards)
 	if wildcardAt >= 0 {
 		root, _ = path.Split(pattern[:wildcardAt])
 		names, err = matchingObjects(ctx, bucket, root, pattern[len(root):])
-		return root, names, err
+		return root, names, cmp.Or(checkNoSplit(d), err)
 	}
 
 	if pattern != "" && !strings.HasSuffix(pattern, "/") {
 		_, err := statObject(ctx, bucket, pattern)
 		if !errors.Is(err, objstore.ErrNotExist) {
 			root, name := path.Split(pattern)
-			return root, []string{name}, err
+			return root, []string{name}, cmp.Or(checkNoSplit(d), err)
 		}
 		pattern += "/"
 	}
@@ -80,7 +82,9 @@ func findObjects(ctx context.Context, bucket objstore.Reader, pattern string, d 
 	location, settings := job.CutS3Settings(d.Path)
 	pathOf := func(name string) string { return strings.TrimSuffix(location, "/") + "/" + name + settings }
 
-	names, err = dataFilesAmong(names, d.DsType, pathOf)
+	read := func(name string) ([]byte, error) { return readObject(ctx, bucket, pattern+name) }
+
+	names, err = filesOfDirectory(names, read, d, pathOf)
 	return pattern, names, err
 }
 
@@ -104,7 +108,8 @@ func matchingObjects(ctx context.Context, bucket objstore.Reader, root, pattern 
 		}
 		return nil
 	})
-	if err == nil && names == nil {
+	names = withoutDescriptions(names)
+	if err == nil && len(names) == 0 {
 		return nil, errNoMatch
 	}
 	return names, err
@@ -116,6 +121,17 @@ func statObject(ctx context.Context, bucket objstore.Reader, key string) (objsto
 		return info, err
 	}
 	return info, body.Close()
+}
+
+// readObject returns the content of a small object.
+func readObject(ctx context.Context, bucket objstore.Reader, key string) ([]byte, error) {
+	body, _, err := bucket.Get(ctx, key, 0, -1)
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+
+	return io.ReadAll(io.LimitReader(body, bounded.Config))
 }
 
 // object is a file in a bucket.

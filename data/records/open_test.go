@@ -43,7 +43,7 @@ func TestEachFileTypeHasAFormat(t *testing.T) {
 
 func TestRecipesAreCheckedForFileTypes(t *testing.T) {
 	_, err := recipe.Parse("r.yaml", []byte("base_model: b\nmethod: full\ndatasets: [{path: x, ds_type: xml}]\n"))
-	want := `r.yaml:3: datasets[0].ds_type: "xml" is unknown; expected json, jsonl, csv, tsv, xlsx, parquet or text`
+	want := `r.yaml:3: datasets[0].ds_type: "xml" is unknown; expected json, jsonl, csv, tsv, xlsx, parquet, arrow or text`
 	if err == nil || err.Error() != want {
 		t.Errorf("err = %v; want %s", err, want)
 	}
@@ -73,7 +73,7 @@ func TestFindFiles(t *testing.T) {
 		{[]string{"a.jsonl", "b.csv"}, "", "jsonl", "a.jsonl", ""},
 		{[]string{"a.jsonl", "b.json", "c.csv"}, "", "json", "a.jsonl b.json", ""},
 		{[]string{"a.jsonl"}, "", "csv", "", "a directory without data files: expected files that end in .csv, also .gz or .zst"},
-		{[]string{"README.md", "x/a.jsonl"}, "", "", "", "a directory without data files: expected files that end in .csv, .json, "},
+		{[]string{"README.md", "x/a.jsonl"}, "", "", "", "a directory without data files: expected files that end in .arrow, .csv, "},
 		{
 			[]string{"train.jsonl", "dev.jsonl"}, "", "", "",
 			"a directory with files for training and for evaluation, such as train.jsonl and dev.jsonl: " +
@@ -85,8 +85,8 @@ func TestFindFiles(t *testing.T) {
 		},
 		{[]string{"train-00000-of-00001.jsonl", "validation-00000-of-00001.jsonl"}, "", "", "", "test_datasets"},
 		{[]string{"test.jsonl", "test_2.jsonl"}, "", "", "test.jsonl test_2.jsonl", ""},
-		{[]string{"a.jsonl"}, "a.jsonl", "arrow", "", `ds_type "arrow": expected json, jsonl, csv, tsv, xlsx, parquet, text`},
-		{[]string{"a.arrow"}, "a.arrow", "", "", "a.arrow: .arrow files are not supported"},
+		{[]string{"a.jsonl"}, "a.jsonl", "orc", "", `ds_type "orc": expected json, jsonl, csv, tsv, xlsx, parquet, arrow, text`},
+		{[]string{"a.orc"}, "a.orc", "", "", "a.orc: .orc files are not supported"},
 	} {
 		root := directory(t, tt.files...)
 		got, errs := readRecords(t, job.Dataset{Path: filepath.Join(root, tt.path), DsType: tt.dsType})

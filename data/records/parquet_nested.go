@@ -1,8 +1,7 @@
 package records
 
 import (
-	"cmp"
-	"fmt"
+	"errors"
 
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/format"
@@ -10,7 +9,7 @@ import (
 	"carillon/data/ordered"
 )
 
-// rowAssembler rebuilds a nested record from a Parquet row, which is a flat list of values for each leaf column.
+// parquetNode rebuilds the values of a Parquet column, which may be nested. The file has a flat list of values for each leaf column.
 // Two numbers on each value encode the nesting. The definition level counts how many of the optional or repeated
 // fields on the path to the leaf are present, so a level below the maximum marks a null or an empty list. The
 // repetition level says in which of the enclosing lists the value starts a new element.
@@ -20,86 +19,68 @@ import (
 //
 // The Parquet library's Schema.Reconstruct is not used, because it rounds decimals, rejects the lists that Parquet's
 // Java library writes, and silently drops values if the columns of a broken file do not match.
-type rowAssembler struct {
-	unread [][]parquet.Value // the remaining values of each column
-	err    error             // the first error from converting a value
+type parquetNode struct {
+	name       string
+	isRepeated bool
+	definition int // the definition level from which on the column is present
+	repetition int // the repetition level of a further element, if it is repeated
+
+	// leaves are the leaf columns inside this one. The levels of the first also tell whether a group is present or repeats.
+	leaves []*parquetLeaf
+
+	// element consumes a value that is not null, or one element of a repeated column. level is its repetition level.
+	element func(b *rowBuilder, level int) any
 }
 
-// assembleRow returns the fields of a row. Errors are prefixed with from, the row's position. A value that cannot be
-// converted gives an *Error, after which reading can continue. Any other error means that the file is broken.
-func assembleRow(root *parquet.Column, values parquet.Row, from string) (fields map[string]any, err error) {
-	defer recoverParquet(from, &err)
+var errColumnsDiffer = errors.New("the columns of the row do not match")
 
-	// The values are ordered by column. Split them into one slice for each column.
-	a := rowAssembler{unread: make([][]parquet.Value, values[len(values)-1].Column()+1)}
-	first := 0
-	for i, v := range values {
-		if v.Column() != values[first].Column() {
-			first = i
-		}
-		a.unread[v.Column()] = values[first : i+1]
-	}
-
-	fields = a.group(root).Map()
-	for _, rest := range a.unread {
-		a.check(len(rest) == 0)
-	}
-
-	if a.err != nil {
-		return nil, &Error{From: from, Err: a.err}
-	}
-	return fields, nil
+// parquetPlace is where a column is in a record.
+type parquetPlace struct {
+	field   string // the name for errors: that of the innermost field of a struct, and not of a list's "element"
+	depth   int    // the lists and objects around the column
+	feature feature
 }
 
-// check panics unless ok is true. assembleRow recovers, and reports the row as broken.
-func (a *rowAssembler) check(ok bool) {
-	if !ok {
-		panic("the columns of the row do not match")
-	}
+// inside returns the place of a list's elements or of a map's values.
+func (p parquetPlace) inside() parquetPlace {
+	return parquetPlace{field: p.field, depth: p.depth + 1, feature: p.feature.item()}
 }
 
-// value consumes a column's value, which may be nil or a list.
-func (a *rowAssembler) value(c *parquet.Column) any { return a.collect(c, a.element) }
-
-// collect consumes a column's value. It handles nulls and repetition, and leaves the decoding of each element to the
-// read function. For a repeated column, it returns the list of elements, which may be empty. For any other column,
-// it returns the one element, or nil if that is null.
-func (a *rowAssembler) collect(c *parquet.Column, read func(*parquet.Column) any) any {
-	exists := a.head(c).DefinitionLevel() >= c.MaxDefinitionLevel()
-	switch {
-	case !exists && c.Repeated():
-		a.skip(c)
-		return []any{}
-	case !exists:
-		a.skip(c)
-		return nil
-	case !c.Repeated():
-		return read(c)
-	}
-
-	list := []any{read(c)}
-	for a.continuesList(c) {
-		list = append(list, read(c))
-	}
-	return list
+// member returns the place of a struct's field.
+func (p parquetPlace) member(name string) parquetPlace {
+	return parquetPlace{field: name, depth: p.depth + 1, feature: p.feature.fields[name]}
 }
 
-// continuesList reports whether the next value of a repeated column is a further element of the current list.
-func (a *rowAssembler) continuesList(c *parquet.Column) bool {
-	rest := a.rest(c)
-	return len(rest) > 0 && rest[0].RepetitionLevel() == c.MaxRepetitionLevel()
+// newNode returns a node that lacks only its element and its leaves.
+func newNode(c *parquet.Column) *parquetNode {
+	if err := checkFieldName(c.Name()); err != nil {
+		panic(err)
+	}
+	return &parquetNode{name: c.Name(), isRepeated: c.Repeated(), definition: c.MaxDefinitionLevel(), repetition: c.MaxRepetitionLevel()}
 }
 
-// unwrap consumes a Parquet group that only wraps the element of a list, and returns that element.
-func (a *rowAssembler) unwrap(c *parquet.Column) any { return a.value(c.Columns()[0]) }
+// nodeOf returns the node for a column.
+func nodeOf(c *parquet.Column, at parquetPlace) *parquetNode {
+	n := newNode(c)
+	if n.isRepeated {
+		at = at.inside()
+	}
+	if at.depth > maxNesting {
+		panic(errTooDeep)
+	}
 
-// element consumes a value that is not null, or one element of a list.
-func (a *rowAssembler) element(c *parquet.Column) any {
 	if c.Leaf() {
-		v, err := scalar(c, a.head(c))
-		a.err = cmp.Or(a.err, err)
-		a.skip(c)
-		return v
+		leaf := &parquetLeaf{column: c}
+		scalar := scalarOf(c, at.field, at.feature)
+		n.leaves = []*parquetLeaf{leaf}
+		n.element = func(b *rowBuilder, level int) any {
+			v := leaf.take(level)
+			if v.IsNull() {
+				return nil
+			}
+			return scalar(b, v)
+		}
+		return n
 	}
 
 	inner := c.Columns()[0]
@@ -112,61 +93,104 @@ func (a *rowAssembler) element(c *parquet.Column) any {
 			// lists, following the backward-compatibility rules in LogicalTypes.md.
 			isElement := len(inner.Columns()) != 1 || inner.Name() == "array" || inner.Name() == c.Name()+"_tuple"
 			if isElement {
-				return a.value(inner)
+				return n.wrapping(nodeOf(inner, at))
 			}
-			return a.collect(inner, a.unwrap)
+			return n.wrapping(newNode(inner).wrapping(nodeOf(inner.Columns()[0], at.inside())))
 		case *format.MapType:
 			if len(inner.Columns()) == 2 {
-				return a.object(inner)
+				return n.asMap(inner, at)
 			}
 		}
 	}
 
-	return a.group(c)
+	return n.asStruct(c, at)
 }
 
-// group consumes a Parquet group, which is a struct of columns, and returns it as an object.
-func (a *rowAssembler) group(c *parquet.Column) ordered.Object {
-	fields := make(ordered.Object, len(c.Columns()))
-	for i, child := range c.Columns() {
-		fields[i] = ordered.Field{Key: child.Name(), Value: a.value(child)}
-	}
-	return fields
+// wrapping completes the node of a group that stands for its only column.
+func (n *parquetNode) wrapping(inner *parquetNode) *parquetNode {
+	n.leaves = inner.leaves
+	n.element = inner.value
+	return n
 }
 
-// object consumes the key-value pairs of a Parquet map, and returns them as one object.
-func (a *rowAssembler) object(pairs *parquet.Column) ordered.Object {
-	fields := ordered.Object{}
-	for _, p := range a.value(pairs).([]any) {
-		pair := p.(ordered.Object) // key and value
-		fields = append(fields, ordered.Field{Key: fmt.Sprint(pair[0].Value), Value: pair[1].Value})
+// asStruct completes the node of a group whose columns are the fields of an object.
+func (n *parquetNode) asStruct(c *parquet.Column, at parquetPlace) *parquetNode {
+	var members []*parquetNode
+	for _, inner := range c.Columns() {
+		member := nodeOf(inner, at.member(inner.Name()))
+		members = append(members, member)
+		n.leaves = append(n.leaves, member.leaves...)
 	}
-	return fields
+
+	n.element = func(b *rowBuilder, level int) any {
+		b.addValues(int64(len(members)))
+
+		object := make(ordered.Object, len(members))
+		for i, member := range members {
+			isNull := !member.isRepeated && !member.isPresent()
+			object[i] = structField(member.name, member.value(b, level), isNull)
+		}
+		return object
+	}
+	return n
 }
 
-// rest returns the unread values of a column. A Parquet group has no values of its own, so rest returns those of its
-// first leaf column, whose levels also tell whether the group is present or repeats.
-func (a *rowAssembler) rest(c *parquet.Column) []parquet.Value {
-	for !c.Leaf() {
-		c = c.Columns()[0]
+// asMap completes the node of a group with repeated pairs of a key and a value, which become one object.
+func (n *parquetNode) asMap(pairs *parquet.Column, at parquetPlace) *parquetNode {
+	key := nodeOf(pairs.Columns()[0], parquetPlace{field: at.field, depth: at.depth + 1})
+	value := nodeOf(pairs.Columns()[1], at.inside())
+	n.leaves = append(append(n.leaves, key.leaves...), value.leaves...)
+
+	entries := newNode(pairs)
+	entries.leaves = n.leaves
+	entries.element = func(b *rowBuilder, level int) any { return mapEntry(key.value(b, level), value.value(b, level)) }
+
+	n.element = func(b *rowBuilder, level int) any {
+		object := ordered.Object{}
+		for _, entry := range entries.value(b, level).([]any) {
+			object = append(object, entry.(ordered.Field))
+		}
+		return object
 	}
-	return a.unread[c.Index()]
+	return n
 }
 
-// head returns the next value of a column without consuming it.
-func (a *rowAssembler) head(c *parquet.Column) parquet.Value {
-	rest := a.rest(c)
-	a.check(len(rest) > 0)
-	return rest[0]
+// isPresent reports whether the column's next value is neither null nor an empty list.
+func (n *parquetNode) isPresent() bool {
+	v, ok := n.leaves[0].peek()
+	if !ok {
+		panic(errColumnsDiffer)
+	}
+	return v.DefinitionLevel() >= n.definition
 }
 
-// skip drops the next value of a column, or of every column in a Parquet group.
-func (a *rowAssembler) skip(c *parquet.Column) {
-	if c.Leaf() {
-		a.check(len(a.rest(c)) > 0)
-		a.unread[c.Index()] = a.unread[c.Index()][1:]
+// value consumes a column's value, which has a repetition level. For a repeated column, it returns the list of elements, which may be
+// empty. For any other column, it returns the one element, or nil if that is null.
+func (n *parquetNode) value(b *rowBuilder, level int) any {
+	if !n.isPresent() {
+		for _, leaf := range n.leaves {
+			leaf.take(level)
+		}
+		if n.isRepeated {
+			return []any{}
+		}
+		return nil
 	}
-	for _, child := range c.Columns() {
-		a.skip(child)
+
+	if !n.isRepeated {
+		return n.element(b, level)
 	}
+
+	length := n.leaves[0].lengthInPage(n.repetition)
+	b.addValues(int64(length))
+
+	list := make([]any, 1, length)
+	list[0] = n.element(b, level)
+	for n.leaves[0].continues(n.repetition) {
+		if len(list) >= length {
+			b.addValues(1)
+		}
+		list = append(list, n.element(b, n.repetition))
+	}
+	return list
 }

@@ -183,7 +183,7 @@ func TestParquetValues(t *testing.T) {
 		"bool": true, "small": json.Number("-3"), "int": json.Number("-1152921504606846976"), "uint": json.Number("4294967295"),
 		"large": json.Number("18446744073709551615"), "single": json.Number("0.1"), "double": json.Number("1e+300"),
 		"price": json.Number("-123.45"), "cents": json.Number("-0.002"), "id": "00000000000000000000000000000001",
-		"enum": "one", "json": `{"a":1}`, "image": []byte{0xFF, 0xD8}, "ascii": "text", "often": "word",
+		"enum": "one", "json": map[string]any{"a": json.Number("1")}, "image": []byte{0xFF, 0xD8}, "ascii": "text", "often": "word",
 	}
 	if errs != nil || len(got) != 1 || !reflect.DeepEqual(allFields(got)[0], want) {
 		t.Errorf("got %v, errors %v; want %v", allFields(got), errs, want)

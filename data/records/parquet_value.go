@@ -1,137 +1,103 @@
 package records
 
 import (
-	"encoding/json"
-	"fmt"
-	"math"
+	"encoding/hex"
 	"math/big"
-	"strconv"
-	"strings"
 	"time"
-	"unicode/utf8"
 
+	"github.com/apache/arrow-go/v18/arrow/float16"
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/format"
 )
 
-// scalar converts a column's value to what JSON would give: numbers to json.Number, text to
-// string, and dates and times to strings as in ISO 8601. Bytes that are not text stay []byte.
-func scalar(c *parquet.Column, v parquet.Value) (any, error) {
-	if v.IsNull() {
-		return nil, nil
-	}
+// parquetScalar converts a value of a leaf column that is not null.
+type parquetScalar func(b *rowBuilder, v parquet.Value) any
 
+// scalarOf returns the conversion for a leaf column. field is its name in errors.
+func scalarOf(c *parquet.Column, field string, f feature) parquetScalar {
 	logical := c.Type().LogicalType()
 	if logical != nil {
 		switch t := logical.Value.(type) {
+		case *format.JsonType:
+			f.isJSON = true
 		case *format.DecimalType:
-			return decimal(v, int(t.Scale)), nil
+			return func(b *rowBuilder, v parquet.Value) any { return b.decimal(field, unscaled(v), int(t.Scale)) }
 		case *format.IntType:
 			if !t.IsSigned {
-				return json.Number(unsigned(v)), nil
+				return parquetUnsigned
+			}
+		case *format.Float16Type:
+			return func(b *rowBuilder, v parquet.Value) any {
+				return b.float(field, float64(float16.FromLEBytes(v.Bytes()).Float32()), 32)
 			}
 		case *format.UUIDType:
-			return fmt.Sprintf("%x", v.Bytes()), nil
+			return func(_ *rowBuilder, v parquet.Value) any { return hex.EncodeToString(v.Bytes()) }
 		case *format.DateType:
-			return time.Unix(int64(v.Int32())*secondsPerDay, 0).UTC().Format(time.DateOnly), nil
+			return func(_ *rowBuilder, v parquet.Value) any { return dateAfter(int64(v.Int32())) }
 		case *format.TimeType:
-			return instant(v, t.Unit).Format(time.TimeOnly + fraction), nil
+			return parquetTime(t.Unit, layoutTime)
 		case *format.TimestampType:
-			return instant(v, t.Unit).Format(time.DateTime + fraction), nil
+			return parquetTime(t.Unit, layoutTimestamp)
 		}
 	}
 
-	switch v.Kind() {
+	kind := textNever
+	switch c.Type().Kind() {
 	case parquet.Boolean:
-		return v.Boolean(), nil
+		return func(_ *rowBuilder, v parquet.Value) any { return v.Boolean() }
 	case parquet.Int32:
-		return json.Number(strconv.Itoa(int(v.Int32()))), nil
+		return func(b *rowBuilder, v parquet.Value) any { return b.integer(int64(v.Int32())) }
 	case parquet.Int64:
-		return json.Number(strconv.FormatInt(v.Int64(), 10)), nil
+		return func(b *rowBuilder, v parquet.Value) any { return b.integer(v.Int64()) }
 	case parquet.Int96:
-		// Spark's timestamps consist of the nanoseconds of the day, and the Julian day.
-		const epoch = 2440588 // the Julian day of 1970-01-01
-		x := v.Int96()
-		days := int64(x[2]) - epoch
-		nanoseconds := int64(x[1])<<32 | int64(x[0])
-		return time.Unix(days*secondsPerDay, nanoseconds).UTC().Format(time.DateTime + fraction), nil
+		return sparkTimestamp
 	case parquet.Float:
-		return jsonNumber(c, float64(v.Float()), 32)
+		return func(b *rowBuilder, v parquet.Value) any { return b.float(field, float64(v.Float()), 32) }
 	case parquet.Double:
-		return jsonNumber(c, v.Double(), 64)
+		return func(b *rowBuilder, v parquet.Value) any { return b.float(field, v.Double(), 64) }
 	case parquet.ByteArray:
-		return utf8Text(c, v.ByteArray(), logical != nil)
+		kind = kindOfText(f, logical != nil)
 	}
-	return append([]byte(nil), v.Bytes()...), nil
+	return func(b *rowBuilder, v parquet.Value) any { return b.text(field, v.ByteArray(), kind) }
 }
 
-const (
-	secondsPerDay = 24 * 60 * 60
-	fraction      = ".999999999" // time layout for fractional seconds, which are omitted if zero
-)
-
-// instant returns the time that is v units after the start of 1970, in UTC.
-func instant(v parquet.Value, unit format.TimeUnit) time.Time {
-	n := v.Int64()
-	step := unit.Value.Duration()
-	perSecond := int64(time.Second / step)
-	return time.Unix(n/perSecond, n%perSecond*int64(step)).UTC()
-}
-
-// jsonNumber converts x to a json.Number. NaN becomes nil, because pandas uses it for missing values.
-func jsonNumber(c *parquet.Column, x float64, bits int) (any, error) {
-	if math.IsNaN(x) {
-		return nil, nil
-	}
-	if math.IsInf(x, 0) {
-		return nil, fmt.Errorf("field %q is %v, expected a number", c.Name(), x)
-	}
-	return json.Number(strconv.FormatFloat(x, 'g', -1, bits)), nil
-}
-
-// utf8Text converts the bytes of a Parquet value to a string. annotated says that the column declares a logical type,
-// such as STRING. In that case invalid UTF-8 is an error. Otherwise it is taken for binary data, and stays []byte.
-func utf8Text(c *parquet.Column, data []byte, annotated bool) (any, error) {
-	switch {
-	case utf8.Valid(data):
-		return string(data), nil
-	case annotated:
-		return nil, fmt.Errorf("field %q is not UTF-8", c.Name())
-	}
-	return append([]byte(nil), data...), nil
-}
-
-func unsigned(v parquet.Value) string {
+func parquetUnsigned(_ *rowBuilder, v parquet.Value) any {
 	if v.Kind() == parquet.Int32 {
-		return strconv.FormatUint(uint64(v.Uint32()), 10)
+		return unsigned(uint64(v.Uint32()))
 	}
-	return strconv.FormatUint(v.Uint64(), 10)
+	return unsigned(v.Uint64())
 }
 
-// decimal returns the decimal number v * 10^-scale.
-func decimal(v parquet.Value, scale int) json.Number {
-	var x big.Int
+func parquetTime(unit format.TimeUnit, layout string) parquetScalar {
+	return func(_ *rowBuilder, v parquet.Value) any {
+		return instant(v.Int64(), unit.Value.Duration()).Format(layout)
+	}
+}
+
+// sparkTimestamp converts the nanoseconds of the day, and the Julian day.
+func sparkTimestamp(_ *rowBuilder, v parquet.Value) any {
+	const epoch = 2440588 // the Julian day of 1970-01-01
+
+	x := v.Int96()
+	days := int64(x[2]) - epoch
+	nanoseconds := int64(x[1])<<32 | int64(x[0])
+	return time.Unix(days*secondsPerDay, nanoseconds).UTC().Format(layoutTimestamp)
+}
+
+// unscaled returns the digits of a decimal number, as an integer.
+func unscaled(v parquet.Value) *big.Int {
 	switch v.Kind() {
 	case parquet.Int32:
-		x.SetInt64(int64(v.Int32()))
+		return big.NewInt(int64(v.Int32()))
 	case parquet.Int64:
-		x.SetInt64(v.Int64())
-	default:
-		// The bytes are a big-endian integer in two's complement.
-		data := v.Bytes()
-		x.SetBytes(data)
-		if len(data) > 0 && data[0] >= 0x80 {
-			x.Sub(&x, new(big.Int).Lsh(big.NewInt(1), uint(len(data))*8))
-		}
+		return big.NewInt(v.Int64())
 	}
 
-	digits := new(big.Int).Abs(&x).String()
-	if scale > 0 {
-		digits = strings.Repeat("0", max(scale+1-len(digits), 0)) + digits
-		digits = digits[:len(digits)-scale] + "." + digits[len(digits)-scale:]
+	// The bytes are a big-endian integer in two's complement.
+	data := v.Bytes()
+	x := new(big.Int).SetBytes(data)
+	if len(data) > 0 && data[0] >= 0x80 {
+		x.Sub(x, new(big.Int).Lsh(big.NewInt(1), uint(len(data))*8))
 	}
-	if x.Sign() < 0 {
-		digits = "-" + digits
-	}
-	return json.Number(digits)
+	return x
 }

@@ -100,6 +100,8 @@ func checkIsText(file string, r *bufio.Reader, encoding string) error {
 	switch {
 	case startsWith(r, "PAR1\x15"):
 		return fmt.Errorf("%s:1: a Parquet file: expected a name that ends in .parquet, or ds_type: parquet", file)
+	case startsWith(r, arrowFileMagic+"\x00"), startsWith(r, arrowMessageMark):
+		return fmt.Errorf("%s:1: an Arrow file: expected a name that ends in .arrow, or ds_type: arrow", file)
 	case startsWith(r, zipMagic):
 		return fmt.Errorf("%s:1: a zip file, perhaps of Excel: expected a name that ends in .xlsx, or ds_type: xlsx", file)
 	case bytes.HasPrefix(start, []byte{0, 0}), len(start) == 4 && bytes.HasSuffix(start, []byte{0, 0}):

@@ -24,7 +24,7 @@ func initCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init DATA --base MODEL",
 		Short: "Writes a recipe for your data, with settings that suit it",
-		Long: `Inspects a data file (CSV, TSV, Excel, JSON lines, JSON or Parquet) and the base model, and writes
+		Long: `Inspects a data file (CSV, TSV, Excel, JSON lines, JSON, Parquet or Arrow) and the base model, and writes
 a recipe with comments. The settings follow from the task, the amount of data, its lengths and the
 size of the model. "carillon train DATA --base MODEL" does the same and trains at once.`,
 		Example: `  carillon init mails.csv --base models/minilm --output category

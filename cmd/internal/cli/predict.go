@@ -34,7 +34,7 @@ func predictCommand() *cobra.Command {
   carillon predict runs/mails new.csv --out predicted.csv
   carillon predict runs/chats 'Hello' --temperature 0.7 --generation top_p=0.9`,
 		Long: `A classifier gives each text a class and its probability, a regression a number, and a language
-model an answer. The texts are those of a FILE (CSV, TSV, Excel, JSON, Parquet, or the lines of a
+model an answer. The texts are those of a FILE (CSV, TSV, Excel, JSON, Parquet, Arrow, or the lines of a
 text), of the command line, or with - the lines of standard input.
 
 The records of a file are printed as CSV, or as JSON lines if the file has JSON, with new fields:

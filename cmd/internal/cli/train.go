@@ -35,7 +35,7 @@ func trainCommand() *cobra.Command {
   carillon train recipe.yaml --set lora.r=16 --dry-run
   carillon train runs/mails --resume
   carillon train runs/mails --fork last --epochs 6 --out runs/longer`,
-		Long: `DATA is a CSV, TSV, Excel, JSON or Parquet file, and RECIPE a YAML file. The task, the columns
+		Long: `DATA is a CSV, TSV, Excel, JSON, Parquet or Arrow file, and RECIPE a YAML file. The task, the columns
 and all settings that you omit are chosen for the data. The run's directory receives the adapter
 or the model, a report, the logs and the checkpoints.
 
