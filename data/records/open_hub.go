@@ -1,26 +1,36 @@
 package records
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
-
-	"go.yaml.in/yaml/v4"
 
 	"carillon/internal/bounded"
 	"carillon/internal/hub"
 	"carillon/job"
 )
 
-// parquetBranch is the branch in which the Hugging Face Hub stores its conversion of a dataset to Parquet, as
-// CONFIGURATION/SPLIT/0000.parquet. It is used for datasets with a loading script.
+// parquetBranch is the branch in which the Hugging Face Hub stores its conversion of a dataset's main branch to Parquet. It is
+// used for datasets with a loading script, and for files in a format that cannot be read.
 const parquetBranch = "refs/convert/parquet"
+
+// convertedFile matches the path of a file in parquetBranch, such as en/train/0000.parquet, and captures the configuration and the
+// split. The Hub marks a split of which it has converted only the beginning, and spreads a large one over several directories.
+var convertedFile = regexp.MustCompile(`^([^/]+)/(partial-)?([^/-]+)(?:-part\d+)?/[^/]+$`)
+
+// hubSelection is the files of one split of one configuration.
+type hubSelection struct {
+	snapshot *hub.Snapshot
+	config   string
+	names    []string
+	partial  bool // the Hub has converted only the beginning of the split
+}
 
 // hubFiles downloads a dataset from the Hugging Face Hub, and returns the files of the configuration d.Name and of
 // the recipe's split.
@@ -31,197 +41,145 @@ func hubFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFile
 	}
 	if hub.IsPath(d.Path) {
 		return nil, fmt.Errorf("%w in the directory %s; for the Hub's dataset of that name, write %s@main",
-			fs.ErrNotExist, path.Dir(d.Path), d.Path)
+			fs.ErrNotExist, path.Dir(d.Path), repo.ID)
 	}
 
-	names, dir, err := selectFiles(ctx, client, repo, d)
+	s, err := selectOnHub(ctx, client, repo, d)
 	if err != nil {
 		return nil, err
 	}
 
-	if len(names) == 0 {
-		repo.Revision = parquetBranch
-		names, dir, err = selectFiles(ctx, client, repo, d)
-		if err != nil && !errors.Is(err, hub.ErrNoRevision) {
-			return nil, err
-		}
-	}
-	if len(names) == 0 {
-		what := "split " + d.SplitName()
-		if d.Name != "" {
-			what += " of configuration " + d.Name
-		}
-		return nil, fmt.Errorf("the dataset has no files for %s: set split, or name (the configuration), to one that it has", what)
+	fmt.Fprintf(client.Progress, "%s: configuration %s, split %s, %s\n", repo.ID, s.config, d.SplitName(), plural(len(s.names), "file"))
+	if s.partial {
+		fmt.Fprintf(client.Progress, "%s: the Hub has converted only the first part of this dataset, which is used\n", repo.ID)
 	}
 
-	files := make([]dataFile, len(names))
-	for i, name := range names {
-		files[i] = localFile(dir, filepath.Join(dir, filepath.FromSlash(name)))
+	files := make([]dataFile, len(s.names))
+	wanted := map[string]bool{}
+	for i, name := range s.names {
+		files[i] = localFile(s.snapshot.Dir, filepath.Join(s.snapshot.Dir, filepath.FromSlash(name)))
+		wanted[name] = true
+	}
+
+	if err := s.snapshot.Fetch(ctx, func(name string) bool { return wanted[name] }); err != nil {
+		return nil, err
 	}
 	return files, nil
 }
 
-// selectFiles downloads the files of a split, and returns their names relative to the directory dir.
-func selectFiles(ctx context.Context, client hub.Client, repo hub.Repo, d job.Dataset) (names []string, dir string, err error) {
-	isData := func(name string) bool {
-		base := path.Base(name)
-		isMetadata := strings.HasPrefix(base, ".") || Extension(name) == ".md" || base == "dataset_infos.json"
-		return slices.Contains(extensions(d.DsType), Extension(name)) && !isMetadata
-	}
-
+// selectOnHub selects a repository's own files if they can be read, and otherwise their conversion.
+func selectOnHub(ctx context.Context, client hub.Client, repo hub.Repo, d job.Dataset) (hubSelection, error) {
 	snapshot, err := client.Resolve(ctx, repo)
 	if err != nil {
-		return nil, "", err
-	}
-	if err := snapshot.Fetch(ctx, func(name string) bool { return name == hub.CardFile }); err != nil {
-		return nil, "", err
+		return hubSelection{}, err
 	}
 
-	var card []byte
-	if slices.Contains(snapshot.Names(), hub.CardFile) {
-		if card, err = bounded.ReadFile(filepath.Join(snapshot.Dir, hub.CardFile), bounded.Config); err != nil {
-			return nil, "", err
-		}
+	if script := path.Base(repo.ID) + ".py"; slices.Contains(snapshot.Names(), script) {
+		return selectConverted(ctx, client, repo, d, "the dataset is made by the script "+script)
 	}
 
-	all := slices.DeleteFunc(snapshot.Names(), func(name string) bool { return !isData(name) })
-	names = splitOf(all, card, d)
-	if len(names) == 0 {
-		return nil, "", nil
+	configs, err := fetchConfigs(ctx, snapshot)
+	if err != nil {
+		return hubSelection{}, err
+	}
+	config, names, err := selectSplit(snapshot.Names(), configs, d)
+	if err != nil {
+		return hubSelection{}, err
 	}
 
-	if repo.Revision == parquetBranch && d.Name == "" {
-		// The names are sorted, and have the form CONFIGURATION/SPLIT/0000.parquet.
-		var configs []string
-		for _, name := range names {
-			config, _, _ := strings.Cut(name, "/")
-			configs = append(configs, config)
-		}
-
-		configs = slices.Compact(configs)
-		if len(configs) > 1 {
-			return nil, "", fmt.Errorf("the dataset has several configurations: set name to one of %s", strings.Join(configs, ", "))
-		}
+	if i := slices.IndexFunc(names, func(name string) bool { return !isReadable(name, d.DsType) }); i >= 0 {
+		d.Name = config
+		return selectConverted(ctx, client, repo, d, "the format of "+names[i]+" is not supported")
 	}
-	if repo.Revision == parquetBranch && strings.Contains(names[0], "/partial-") {
-		fmt.Fprintf(client.Progress, "%s: the Hub has converted only the first part of this dataset, which is used\n", repo.ID)
-	}
-
-	err = snapshot.Fetch(ctx, func(name string) bool { return slices.Contains(names, name) })
-	return names, snapshot.Dir, err
+	return hubSelection{snapshot: snapshot, config: config, names: names}, nil
 }
 
-// splitOf returns the sorted files of a split. It uses the patterns in the dataset card. If the card has none, it
-// looks for the split's name in the paths, as in data/train-00000.parquet.
-func splitOf(files []string, card []byte, d job.Dataset) (names []string) {
-	slices.Sort(files)
-	split := d.SplitName()
-
-	if patterns, listed := cardPatterns(card, d.Name, split); listed {
-		for _, f := range files {
-			if slices.ContainsFunc(patterns, func(p string) bool { return matchesPath(p, f) }) {
-				names = append(names, f)
-			}
+// fetchConfigs downloads a dataset's metadata, and returns its configurations.
+func fetchConfigs(ctx context.Context, snapshot *hub.Snapshot) ([]hubConfig, error) {
+	texts := map[string][]byte{}
+	for _, file := range []string{hub.CardFile, metadataFile} {
+		if !slices.Contains(snapshot.Names(), file) {
+			continue
 		}
-		return names
-	}
 
-	for _, f := range files {
-		words := strings.FieldsFunc(strings.ToLower(f), func(r rune) bool { return strings.ContainsRune("/-_.", r) })
-		inConfig := d.Name == "" || strings.HasPrefix(f, d.Name+"/") || slices.Contains(words, strings.ToLower(d.Name))
-		if inConfig && slices.Contains(words, strings.ToLower(split)) {
-			names = append(names, f)
+		err := snapshot.Fetch(ctx, func(name string) bool { return name == file })
+		if err != nil {
+			return nil, err
+		}
+		if texts[file], err = bounded.ReadFile(filepath.Join(snapshot.Dir, file), bounded.Config); err != nil {
+			return nil, err
 		}
 	}
-
-	// If a dataset has no splits, all its files are training data.
-	train, other := trainAndOther(baseNames(files))
-	hasSplits := train != "" || other != ""
-	if len(names) == 0 && split == "train" && d.Name == "" && !hasSplits {
-		return files
-	}
-	return names
+	return parseConfigs(texts[hub.CardFile], texts[metadataFile])
 }
 
-func baseNames(files []string) (names []string) {
-	for _, f := range files {
-		names = append(names, path.Base(f))
+// selectConverted selects files in parquetBranch. why says why the repository's own files are of no use.
+func selectConverted(ctx context.Context, client hub.Client, repo hub.Repo, d job.Dataset, why string) (hubSelection, error) {
+	if repo.Revision != "main" {
+		return hubSelection{}, fmt.Errorf("%s, and the Hub converts only the main branch to Parquet: leave out @%s", why, repo.Revision)
 	}
-	return names
+
+	repo.Revision = parquetBranch
+	snapshot, err := client.Resolve(ctx, repo)
+	if errors.Is(err, hub.ErrNoRevision) {
+		return hubSelection{}, fmt.Errorf("%s, and the Hub has not converted it to Parquet: download its data, and give that path", why)
+	}
+	if err != nil {
+		return hubSelection{}, err
+	}
+
+	s, err := selectConvertedSplit(snapshot.Names(), d)
+	s.snapshot = snapshot
+	return s, err
 }
 
-// cardPatterns returns the file patterns of a split from the YAML front matter of a dataset card. name selects the
-// configuration. If name is "", the default configuration is used, or else the first. listed is false if the card
-// lists no files.
-func cardPatterns(card []byte, name, split string) (patterns []string, listed bool) {
-	type config struct {
-		Name    string    `yaml:"config_name"`
-		Default bool      `yaml:"default"`
-		Files   yaml.Node `yaml:"data_files"`
-	}
-	var facts struct {
-		Configs []config `yaml:"configs"`
-	}
-
-	frontMatter, _, _ := strings.Cut(strings.TrimPrefix(string(card), "---\n"), "\n---")
-	if err := yaml.Unmarshal([]byte(frontMatter), &facts); err != nil {
-		return nil, false // A card without valid YAML is treated like one that lists no files.
-	}
-	if len(facts.Configs) == 0 {
-		return nil, false
-	}
-
-	at := slices.IndexFunc(facts.Configs, func(c config) bool {
-		isDefault := c.Default || c.Name == "default"
-		return c.Name == name || (name == "" && isDefault)
-	})
-	if at < 0 {
-		if name != "" {
-			return nil, true // The card lists files, but none for this configuration.
+// selectConvertedSplit selects among the files of parquetBranch, by whole components of their paths.
+func selectConvertedSplit(files []string, d job.Dataset) (s hubSelection, err error) {
+	var matches [][]string
+	var configs []hubConfig
+	for _, file := range slices.Sorted(slices.Values(files)) {
+		m := convertedFile.FindStringSubmatch(file)
+		if m == nil || !IsFileName(file) {
+			continue
 		}
-		at = 0
-	}
 
-	// data_files is either a list of splits with their paths, or only the paths of the training data.
-	files := facts.Configs[at].Files
-	var splits []struct {
-		Split string    `yaml:"split"`
-		Path  yaml.Node `yaml:"path"`
-	}
-	err := files.Decode(&splits)
-	hasSplits := err == nil && len(splits) > 0 && splits[0].Split != ""
-	if !hasSplits {
-		patterns = stringsOf(files)
-		return patterns, split == "train" && len(patterns) > 0
-	}
-
-	for _, s := range splits {
-		if s.Split == split {
-			patterns = append(patterns, stringsOf(s.Path)...)
+		matches = append(matches, m)
+		if len(configs) == 0 || configs[len(configs)-1].Name != m[1] {
+			configs = append(configs, hubConfig{Name: m[1]})
 		}
 	}
-	return patterns, true
-}
-
-// stringsOf decodes a YAML string or list of strings. Other values are ignored.
-func stringsOf(n yaml.Node) (all []string) {
-	var one string
-	if n.Decode(&one) == nil {
-		return []string{one}
-	}
-	_ = n.Decode(&all)
-	return all
-}
-
-// matchesPath reports whether a pattern from a dataset card matches a file. ** matches any number of directories.
-func matchesPath(pattern, file string) bool {
-	if before, after, ok := strings.Cut(pattern, "**"); ok {
-		after = strings.TrimPrefix(after, "/")
-		rest, found := strings.CutPrefix(file, before)
-		match, _ := path.Match(cmp.Or(after, "*"), path.Base(rest))
-		return found && match
+	if configs == nil {
+		return s, errors.New("the Hub's conversion of the dataset to Parquet has no files")
 	}
 
-	match, _ := path.Match(pattern, file)
-	return match
+	config, err := chooseConfig(configs, d.Name)
+	if err != nil {
+		return s, err
+	}
+	s.config = config.Name
+
+	var splits []string
+	for _, m := range matches {
+		if m[1] != config.Name {
+			continue
+		}
+
+		splits = append(splits, m[3])
+		if m[3] == d.SplitName() {
+			s.names = append(s.names, m[0])
+			s.partial = s.partial || m[2] != ""
+		}
+	}
+
+	if s.names == nil {
+		return s, noSplitError(config.Name, d, splits)
+	}
+	return s, nil
+}
+
+// noSplitError returns the error for a configuration that has only other splits than the dataset's.
+func noSplitError(config string, d job.Dataset, splits []string) error {
+	splits = slices.Compact(slices.Sorted(slices.Values(splits)))
+	return fmt.Errorf("the dataset has no files for split %s of configuration %s: set split to one of %s",
+		d.SplitName(), config, strings.Join(splits, ", "))
 }

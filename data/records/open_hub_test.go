@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/internal/hub"
 	"carillon/internal/hub/hubtest"
 	"carillon/job"
 )
@@ -38,6 +39,13 @@ configs:
 # Data`),
 	})
 
+	converted := map[string][]byte{"default/train/0000.jsonl": file("converted")}
+	s.Add("datasets/me/script", map[string][]byte{"script.py": nil, "train.jsonl": file("raw")})
+	s.AddBranch("datasets/me/script", parquetBranch, converted)
+	s.Add("datasets/me/packed", map[string][]byte{"a.jsonl": file("a"), "b.jsonl.xz": nil})
+	s.AddBranch("datasets/me/packed", parquetBranch, converted)
+	s.Add("datasets/me/unconverted", map[string][]byte{"train.zip": nil})
+
 	s.Add("datasets/me/busy", map[string][]byte{
 		"clean.jsonl": file("clean"), "raw-train.jsonl": file("raw"),
 		"README.md": []byte("---\nconfigs: [{config_name: default, data_files: [{split: train, path: clean.jsonl}]}]\n---\n"),
@@ -55,13 +63,18 @@ configs:
 		{"me/plain", "", "test", "the dataset has no files for split test"},
 		{"me/named", "", "", "a b"},
 		{"me/named", "", "test", "c"},
-		{"me/directories", "de", "", "de"},
-		{"me/directories", "de", "validation", "de held out"},
-		{"me/directories", "fr", "", "the dataset has no files for split train"},
+		{"me/directories", "", "", "de en"},
+		{"me/directories", "", "validation", "de held out"},
+		{"me/directories", "de", "", "the dataset has no configuration de: set name to one of default"},
 		{"me/card", "", "", "1 2 3"},
 		{"me/card", "small", "", "1"},
 		{"me/card", "small", "test", "3"},
-		{"me/card", "other", "", "the dataset has no files"},
+		{"me/card", "other", "", "the dataset has no configuration other: set name to one of small, whole"},
+		{"me/script", "", "", "converted"},
+		{"me/script@" + s.Commit("datasets/me/script"), "", "", "the Hub converts only the main branch"},
+		{"me/packed", "", "", "converted"},
+		{"me/unconverted", "", "", "the format of train.zip is not supported, and the Hub has not converted it"},
+		{"testdata/plain@v1", "", "", "file does not exist in the directory testdata"},
 		{"me/card@old", "", "", "me/card has no revision old"},
 	} {
 		rows, errs := readRecords(t, job.Dataset{Path: tt.path, Name: tt.name, Split: tt.split})
@@ -77,6 +90,12 @@ configs:
 		if got != tt.want && (len(errs) == 0 || !strings.Contains(got, tt.want)) {
 			t.Errorf("%s, name %q, split %q: %s; want %s", tt.path, tt.name, tt.split, got, tt.want)
 		}
+	}
+
+	var messages strings.Builder
+	_, err := hubFiles(t.Context(), hub.New(&messages), job.Dataset{Path: "me/card"})
+	if want := "me/card: configuration whole, split train, 3 files\n"; err != nil || messages.String() != want {
+		t.Errorf("the messages are %q, %v; want %q", messages.String(), err, want)
 	}
 
 	t.Setenv("HF_HUB_OFFLINE", "1")

@@ -14,11 +14,14 @@ import (
 
 // IsPath reports whether a name such as runs/chat is a path rather than a repository, so that a typo in a path does
 // not fetch a stranger's model. It is a path if its first component is a local directory, or "runs", the default
-// directory of runs. A name with @REVISION is never a path, so that a pinned base model is found from any working
-// directory.
+// directory of runs. A name that ends in @COMMIT is never a path, so that a pinned base model is found from any working
+// directory. Neither is one that ends in @main, which is how a user asks for the repository.
 func IsPath(name string) bool {
 	first, _, _ := strings.Cut(name, "/")
-	return (first == "runs" || isDir(first)) && !strings.Contains(name, "@")
+	_, revision, _ := strings.Cut(name, "@")
+
+	namesRepository := revision == "main" || commitPattern.MatchString(revision)
+	return (first == "runs" || isDir(first)) && !namesRepository
 }
 
 func isDir(path string) bool {
@@ -75,8 +78,13 @@ func (c Client) noDirectory(name string) error {
 	if err := CheckTypo(name); err != nil {
 		return err
 	}
+
+	id, _, _ := strings.Cut(name, "@")
+	if isDir(id) {
+		return fmt.Errorf("there is no directory %s; write %s, because a local model or run takes no @", name, id)
+	}
 	if repoName.MatchString(name) && IsPath(name) {
-		return fmt.Errorf("there is no directory %s; for the Hub's repository of that name, write %[1]s@main", name)
+		return fmt.Errorf("there is no directory %s; for the Hub's repository of that name, write %s@main", name, id)
 	}
 	return fmt.Errorf("there is no directory %s; %s", name, c.adviceForName(name))
 }

@@ -18,10 +18,13 @@ func TestAMistypedPathIsNotFetched(t *testing.T) {
 	wantError(t, "runs/chat", "there is no directory runs/chat; did you mean runs/chats?")
 	wantError(t, "./rusn/chats/", "did you mean runs/chats?")
 	wantError(t, "runs/mails", "for the Hub's repository of that name, write runs/mails@main")
+	wantError(t, "runs/chats@4", "runs/chats")
+	wantError(t, "runs/mails@v1", "write runs/mails@main")
 	wantNoRequests(t, s)
 
 	wantError(t, "run/chats", "did you mean the directory runs/chats?")
 	locate(t, "runs/chat@main")
+	locate(t, "runs/chat@"+s.Commit("runs/chat"))
 }
 
 func TestAURLGetsItsName(t *testing.T) {

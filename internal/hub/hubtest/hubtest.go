@@ -85,6 +85,12 @@ func (s *Server) Add(repo string, files map[string][]byte) {
 	maps.Copy(s.repos[repo], files)
 }
 
+// AddBranch gives a repository another branch than main, with these files.
+func (s *Server) AddBranch(repo, branch string, files map[string][]byte) {
+	s.Add(repo+"@"+branch, files)
+	s.Add(repo+"@"+commit(files), files)
+}
+
 // SetPrivate sets the visibility that the hub reports for a repository. Repositories are public by default.
 func (s *Server) SetPrivate(repo string, private bool) {
 	s.mu.Lock()
@@ -198,7 +204,10 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		s.batch(w, r)
 	default:
 		repo, rest, _ := strings.Cut(path, "/resolve/")
-		_, name, _ := strings.Cut(rest, "/")
+		revision, name, _ := strings.Cut(rest, "/")
+		if s.Files(repo+"@"+revision) != nil {
+			repo += "@" + revision
+		}
 		s.file(w, r, repo, name)
 	}
 }
@@ -239,7 +248,9 @@ func (s *Server) api(w http.ResponseWriter, r *http.Request, path string) {
 		return
 	}
 	isUpload := verb == "preupload" || verb == "commit"
-	if !isUpload && revision != "main" && revision != commit(files) {
+	if branch := s.Files(repo + "@" + revision); branch != nil {
+		files = branch
+	} else if !isUpload && revision != "main" && revision != commit(files) {
 		refuse(w, http.StatusNotFound, "RevisionNotFound", "Invalid rev id")
 		return
 	}
