@@ -14,6 +14,7 @@ import (
 	"carillon/export"
 	"carillon/export/inspect"
 	"carillon/internal/hub"
+	"carillon/internal/shell"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
@@ -49,7 +50,6 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	facts := map[string]any{"library_name": library, "tags": []string{"carillon", "fine-tuned"}}
 	if base != "" {
 		facts["base_model"] = base
-		description += fmt.Sprintf(" for [%s](https://huggingface.co/%[1]s)", base)
 	}
 	if task.HF().Pipeline != "" {
 		facts["pipeline_tag"] = task.HF().Pipeline
@@ -59,34 +59,43 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 		return "", err
 	}
 
-	var b strings.Builder
-	shortName := name[strings.Index(name, "/")+1:]
-	fmt.Fprintf(&b, "---\n%s---\n\n# %s\n\n%s, trained with Carillon.\n\n", frontMatter, shortName, description)
+	var card markdown
+	card.frontMatter(frontMatter)
+	card.heading(1, name[strings.Index(name, "/")+1:])
+	if base != "" {
+		card.paragraph("%s for [%s](https://huggingface.co/%[2]s), trained with Carillon.", description, base)
+	} else {
+		card.paragraph("%s, trained with Carillon.", description)
+	}
 
-	row := func(name, value string) {
-		if value != "" {
-			fmt.Fprintf(&b, "| %s | %s |\n", name, value)
-		}
-	}
-	b.WriteString("| | |\n|---|---|\n")
-	row("task", string(task))
-	row("classes", strings.Join(model.Labels, ", "))
+	threshold := ""
 	if model.Threshold > 0 {
-		row("threshold", fmt.Sprint(model.Threshold))
+		threshold = fmt.Sprint(model.Threshold)
 	}
-	row("revision of the base model", revision)
-	row("scores", scores)
-	row("parameters", fmt.Sprint(model.Parameters))
-	row("SHA-256 of the weights", "`"+model.SHA256+"`")
+	card.table([][2]string{
+		{"task", string(task)},
+		{"classes", strings.Join(model.Labels, ", ")},
+		{"threshold", threshold},
+		{"revision of the base model", revision},
+		{"scores", scores},
+		{"parameters", fmt.Sprint(model.Parameters)},
+		{"SHA-256 of the weights", model.SHA256},
+	})
 
 	switch {
 	case model.Kind == inspect.Classifier:
-		fmt.Fprintf(&b, "\n## Use it\n\n    carillon predict %s 'Some text'\n", name)
+		card.heading(2, "Use it")
+		card.code("sh", shell.Quote("carillon", "predict", name, "Some text"))
 	case input.Embeddings > 0:
-		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", pooledUsage(name, model, input))
+		card.heading(2, "Use it")
+		card.code("python", pooledUsage(name, model, input))
 	case task.HF().Class != "":
-		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", loadingCode(library, task, name, base, model))
-		b.WriteString(thresholdUsage(model, name, base))
+		card.heading(2, "Use it")
+		card.code("python", loadingCode(library, task, name, base, model))
+		if model.Threshold != 0 {
+			card.paragraph("The threshold is in `carillon.json`. transformers does not read it, so apply it to the probabilities:")
+			card.code("python", thresholdUsage(model, name, base))
+		}
 	}
 
 	notes, err := InputNotes(dir)
@@ -94,7 +103,8 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 		return "", err
 	}
 	if notes != nil {
-		fmt.Fprintf(&b, "\nThe model expects its inputs as they were in training:\n\n    %s\n", strings.Join(notes, "\n    "))
+		card.paragraph("The model expects its inputs as they were in training:")
+		card.code("text", strings.Join(notes, "\n"))
 	}
 
 	if spec.Method != "" {
@@ -107,9 +117,11 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 		if r := run.Around(dir); r != nil && r.Lineage.Forks != nil {
 			claim = "These are the settings of the last steps. Earlier ones were trained by another run, or by another version of Carillon."
 		}
-		fmt.Fprintf(&b, "\n## Settings\n\n%s\n\n```yaml\n%s```\n", claim, settings)
+		card.heading(2, "Settings")
+		card.paragraph("%s", claim)
+		card.code("yaml", settings)
 	}
-	return b.String(), nil
+	return card.String(), nil
 }
 
 // publicBase returns the repository of a model's base model, or "" if that is a local directory.

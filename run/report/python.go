@@ -127,30 +127,20 @@ func headArguments(task tasks.Task, classes int) string {
 	return ""
 }
 
-// thresholdUsage returns the part of a model card that shows how to apply the stored threshold in Python. It returns
-// "" if the result stores no threshold.
+// thresholdUsage returns the lines of Python that apply the stored threshold.
 func thresholdUsage(r inspect.Report, name, base string) string {
-	if r.Threshold == 0 {
-		return ""
-	}
-
 	tokenizer := name
 	if r.Kind == inspect.Adapter {
 		tokenizer = cmp.Or(base, "BASE MODEL")
 	}
 
 	lines := []string{
-		"",
-		"The threshold is in `carillon.json`. transformers does not read it, so apply it to the probabilities:",
-		"",
-		"```python",
 		"from transformers import AutoTokenizer",
 		"",
 		fmt.Sprintf("tokenizer = AutoTokenizer.from_pretrained(%q)", tokenizer),
 		`inputs = tokenizer("Some text", return_tensors="pt", return_token_type_ids=False)`,
 		"logits = model.eval()(**inputs).logits[0]",
-		decisionInPython(r) + "```",
-		"",
+		decisionInPython(r),
 	}
 	return strings.Join(lines, "\n")
 }
