@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/internal/terminal"
 	"carillon/internal/texttable"
 )
 
@@ -15,7 +16,7 @@ import (
 func (r Report) Print(out io.Writer) error {
 	var b strings.Builder
 	line := func(name, format string, a ...any) {
-		fmt.Fprintf(&b, "%s\t%s\n", name, fmt.Sprintf(format, a...))
+		fmt.Fprintf(&b, "%s\t%s\n", name, terminal.EscapeLine(fmt.Sprintf(format, a...)))
 	}
 	known := func(name, value string) {
 		if value != "" {

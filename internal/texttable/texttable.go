@@ -1,5 +1,6 @@
 // Package texttable lays out tables for a terminal, with or without borders. It measures cells by their width on
-// the screen, so tables with Chinese or Japanese text line up too.
+// the screen, so tables with Chinese or Japanese text line up too. It escapes control characters first, because that
+// changes their width.
 package texttable
 
 import (
@@ -7,6 +8,8 @@ import (
 
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/jedib0t/go-pretty/v6/text"
+
+	"carillon/internal/terminal"
 )
 
 const (
@@ -20,7 +23,7 @@ const (
 // remark does not widen the table.
 func Align(s string) string {
 	var rows [][]string
-	for line := range strings.Lines(s) {
+	for line := range strings.Lines(terminal.Escape(s)) {
 		rows = append(rows, strings.Split(line, "\t"))
 	}
 
@@ -91,7 +94,7 @@ func newWriter(columns []Column, rows [][]string) table.Writer {
 			config.Align = text.AlignRight
 		}
 		configs = append(configs, config)
-		headings = append(headings, column.Heading)
+		headings = append(headings, terminal.Escape(column.Heading))
 	}
 	w.AppendHeader(headings)
 	w.SetColumnConfigs(configs)
@@ -99,7 +102,7 @@ func newWriter(columns []Column, rows [][]string) table.Writer {
 	for _, cells := range rows {
 		var row table.Row
 		for _, cell := range cells {
-			row = append(row, cell)
+			row = append(row, terminal.Escape(cell))
 		}
 		w.AppendRow(row)
 	}
@@ -109,7 +112,7 @@ func newWriter(columns []Column, rows [][]string) table.Writer {
 // Wrap breaks the lines of a text at spaces, and indents the continuations. It leaves a long word, such as a path, whole.
 func Wrap(message string, width int) string {
 	var lines []string
-	for line := range strings.SplitSeq(message, "\n") {
+	for line := range strings.SplitSeq(terminal.Escape(message), "\n") {
 		words := strings.Split(line, " ")
 
 		current := words[0]

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"carillon/internal/hub"
+	"carillon/internal/shell"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/metrics"
@@ -90,7 +91,7 @@ func (t Training) AdviseBaseline() *run.Advice {
 		return &run.Advice{Text: "The linear model on the frozen embeddings scores better. To get it", Set: changes}
 
 	case strongest == metrics.TFIDF && canSaveTFIDF(t.Task) && canBeFitted:
-		command := []string{"compare", t.RecipePath, "--method", "feature"}
+		command := []string{"compare", shell.Path(t.RecipePath), "--method", "feature"}
 		return &run.Advice{Text: "TF-IDF scores better. To save it as a model", Command: command}
 
 	case strongest == metrics.Untuned && t.Spec.InitFrom == "" && !t.Task.PredictsTokens():
@@ -98,7 +99,7 @@ func (t Training) AdviseBaseline() *run.Advice {
 		if t.Task == tasks.Similarity {
 			text += ", and score a pair by the cosine of its two vectors from /v1/embeddings"
 		}
-		return &run.Advice{Text: text, Command: []string{"serve", hub.Portable(t.Spec.BaseModel)}}
+		return &run.Advice{Text: text, Command: []string{"serve", shell.Path(hub.Portable(t.Spec.BaseModel))}}
 	}
 	return nil
 }

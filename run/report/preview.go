@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"carillon/data"
+	"carillon/internal/terminal"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/run"
@@ -34,6 +35,7 @@ func (p Preview) warnings() []string {
 }
 
 // WriteText writes the preview as text. Tokens with a loss are green if useColor is set, and otherwise between ⟦ and ⟧.
+// The colors are its only control characters.
 func (p Preview) WriteText(w io.Writer, useColor bool) error {
 	task := p.Objective.TaskType
 	paint := bracketed
@@ -55,9 +57,9 @@ func (p Preview) WriteText(w io.Writer, useColor bool) error {
 		fmt.Fprintln(&b)
 	}
 
-	fmt.Fprintln(&b, p.Report)
+	fmt.Fprintln(&b, terminal.Escape(p.Report.String()))
 	for _, text := range p.warnings() {
-		fmt.Fprintln(&b, "warning:", text)
+		fmt.Fprintln(&b, "warning:", terminal.Escape(text))
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
@@ -186,7 +188,7 @@ var colored = palette{
 // bracketed is the palette for output without colors.
 var bracketed = palette{trained: marks{before: "⟦", after: "⟧"}}
 
-func (p palette) head(text string) string { return p.heading.around(text) }
+func (p palette) head(text string) string { return p.heading.around(terminal.Escape(text)) }
 
 // row formats a row for display. A row may have several segments, such as packed examples or the texts of a pair, and
 // each of them then gets a heading.
@@ -240,14 +242,5 @@ func (p palette) text(segment data.Segment, showLoss bool) string {
 	return b.String() + "\n"
 }
 
-// visible replaces control characters, which a terminal would obey, with their Unicode pictures, such as ␛. It also
-// shows each line break as ↵.
-func visible(text string) string {
-	text = strings.Map(func(r rune) rune {
-		if r < ' ' && r != '\n' && r != '\t' {
-			return '␀' + r
-		}
-		return r
-	}, text)
-	return strings.ReplaceAll(text, "\n", "↵\n")
-}
+// visible escapes a text for a terminal, and shows each line break as ↵.
+func visible(text string) string { return strings.ReplaceAll(terminal.Escape(text), "\n", "↵\n") }

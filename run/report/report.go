@@ -17,9 +17,8 @@ import (
 	"slices"
 	"time"
 
-	"al.essio.dev/pkg/shellescape"
-
 	"carillon/internal/durable"
+	"carillon/internal/shell"
 	"carillon/metrics"
 	"carillon/run"
 )
@@ -90,7 +89,7 @@ var pages = Templates()
 // The template function svg shows a chart, and value dereferences a *float64.
 func Templates() *template.Template {
 	funcs := template.FuncMap{
-		"quote": shellescape.QuoteCommand,
+		"quote": func(args []string) string { return shell.Quote(args...) },
 		"value": func(x *float64) float64 { return *x },
 		"svg":   func(svg []byte) template.HTML { return template.HTML(withoutDeclaration(svg)) },
 	}

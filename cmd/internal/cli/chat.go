@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 
-	"al.essio.dev/pkg/shellescape"
 	"github.com/peterh/liner"
 	"github.com/spf13/cobra"
 
@@ -63,7 +62,7 @@ func (f chatFlags) run(cmd *cobra.Command, args []string) error {
 	// `ollama run` takes a message after the model.
 	if i := slices.IndexFunc(args, looksLikeMessage); i > 0 {
 		return usage(cmd, "%q is not a model: type messages after the chat has started, or use carillon predict %s",
-			args[i], shellescape.QuoteCommand([]string{args[0], strings.Join(args[i:], " ")}))
+			args[i], quoteOperands(args[0], strings.Join(args[i:], " ")))
 	}
 
 	env, v := f.env(cmd)
@@ -87,7 +86,7 @@ func (f chatFlags) run(cmd *cobra.Command, args []string) error {
 		models = append(models, base)
 	}
 
-	c := conversation{options: f.generation.PredictOptions, models: models, out: cmd.OutOrStdout(), errOut: cmd.ErrOrStderr()}
+	c := conversation{options: f.generation.PredictOptions, models: models, out: dataOut(cmd), errOut: cmd.ErrOrStderr()}
 	return c.run(cmd.Context(), cmd.InOrStdin())
 }
 

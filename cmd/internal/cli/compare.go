@@ -3,7 +3,6 @@ package cli
 import (
 	"strings"
 
-	"al.essio.dev/pkg/shellescape"
 	"github.com/spf13/cobra"
 
 	"carillon"
@@ -54,7 +53,7 @@ data, so the score is slightly optimistic.`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 && run.Is(args[1]) {
 				return usage(cmd, "compare trains several methods; to compare finished runs, use carillon eval %s",
-					shellescape.QuoteCommand(args))
+					quoteOperands(args...))
 			}
 			return oneRecipe(cmd, args)
 		},

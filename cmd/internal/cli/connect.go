@@ -17,6 +17,7 @@ import (
 	"carillon/cluster/bundle"
 	"carillon/cluster/client"
 	"carillon/cluster/pki"
+	"carillon/internal/shell"
 	"carillon/job"
 	"carillon/run"
 )
@@ -118,7 +119,8 @@ func clusterVerb(
 		if err != nil {
 			meansLocalRun := f.coordinators == "" && len(args) == 1 && run.Is(args[0])
 			if meansLocalRun {
-				return usage(cmd, "this command needs a cluster (--coordinators); for a local run, use carillon inspect %s", args[0])
+				return usage(cmd, "this command needs a cluster (--coordinators); for a local run, use carillon inspect %s",
+					shell.Quote(shell.Path(args[0])))
 			}
 			return err
 		}

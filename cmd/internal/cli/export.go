@@ -5,11 +5,11 @@ import (
 	"path/filepath"
 	"strings"
 
-	"al.essio.dev/pkg/shellescape"
 	"github.com/spf13/cobra"
 
 	"carillon"
 	"carillon/export"
+	"carillon/internal/shell"
 )
 
 // exportFlags are the flags of `carillon export`.
@@ -98,7 +98,7 @@ func (f exportFlags) run(cmd *cobra.Command, name string) error {
 		}
 		ollama := []string{"ollama", "create", "NAME", "-f", filepath.Join(x.Dir, export.Modelfile)}
 
-		text += fmt.Sprintf("%s\nuse it: %s\nor: %s\n", x.GGUF, shellescape.QuoteCommand(llama), shellescape.QuoteCommand(ollama))
+		text += fmt.Sprintf("%s\nuse it: %s\nor: %s\n", x.GGUF, shell.Quote(llama...), shell.Quote(ollama...))
 	}
 	return printResult(cmd, x, text)
 }

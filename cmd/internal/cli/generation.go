@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
+	"carillon/internal/shell"
 	"carillon/job/tasks"
 	"carillon/run"
 )
@@ -39,7 +40,7 @@ func (f *generationFlags) parse(cmd *cobra.Command) error {
 	for _, change := range f.changes {
 		key, value, _ := strings.Cut(change, "=")
 		if flag := strings.ReplaceAll(key, "_", "-"); hasFlag(cmd, flag) {
-			return usage(cmd, "--generation %s: use --%s %s", change, flag, value)
+			return usage(cmd, "--generation %s: use --%s %s", change, flag, shell.Quote(value))
 		}
 
 		if err := f.Set(change); err != nil {

@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
+
+	"carillon/internal/terminal"
 )
 
 // printHelp prints a command's summary, examples, usage and description, in the width of the terminal.
@@ -102,7 +104,7 @@ func reflow(description string, width int) string {
 
 // widthOf returns the width of the terminal in columns, or 80 if w is not a terminal.
 func widthOf(w io.Writer) int {
-	if f, ok := w.(*os.File); ok {
+	if f, ok := terminal.Raw(w).(*os.File); ok {
 		if width, _, err := term.GetSize(int(f.Fd())); err == nil && width > 0 {
 			return width
 		}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"encoding/csv"
 	"errors"
 	"io/fs"
 	"os"
@@ -10,7 +11,6 @@ import (
 	"strings"
 	"syscall"
 
-	"al.essio.dev/pkg/shellescape"
 	"github.com/spf13/cobra"
 
 	"carillon"
@@ -26,6 +26,7 @@ import (
 	"carillon/data/schema"
 	"carillon/export"
 	"carillon/internal/hub"
+	"carillon/internal/shell"
 	"carillon/internal/typo"
 	"carillon/job"
 	"carillon/objectives/grader"
@@ -201,7 +202,7 @@ func withCommands(err error, root *cobra.Command, args []string) string {
 
 	if fixable, ok := errors.AsType[*job.Fixable](err); ok && hasFlag(failed, "set") {
 		for _, change := range fixable.Changes {
-			lines = append(lines, "  "+shellescape.QuoteCommand(append(slices.Clip(command), "--set", change)))
+			lines = append(lines, "  "+shell.Quote(withFlag(command, "--set", change)...))
 		}
 	}
 	return strings.Join(lines, "\n")
@@ -221,20 +222,62 @@ func laterDataset(err error) string {
 func withReadings(u *carillon.UndecidedError, later string, command []string) string {
 	lines := []string{u.Why + ":", guess.Table(u.Columns), "choose one:"}
 	for _, reading := range u.Readings {
-		args := slices.Clone(command)
+		args := command
 		for _, key := range guess.Keys(reading) {
-			flag, value := "--"+key[0], key[1]
-			if later != "" {
-				flag, value = "--set", job.KeyInDataset(later, key[0])+"="+key[1]
-			}
+			flag, value := flagForKey(reading, key, later)
 
 			at := slices.Index(args, flag)
 			alreadyGiven := at >= 0 && slices.Contains(args[at:], value)
 			if !alreadyGiven {
-				args = append(args, flag, value)
+				args = withFlag(args, flag, value)
 			}
 		}
-		lines = append(lines, "  "+shellescape.QuoteCommand(args))
+		lines = append(lines, "  "+shell.Quote(args...))
 	}
 	return strings.Join(lines, "\n")
+}
+
+// flagForKey returns the flag and its value that set one of the guess.Keys of a reading.
+func flagForKey(reading job.Dataset, key [2]string, later string) (flag, value string) {
+	name := key[0]
+	value = job.ChangeText(key[1])
+
+	// --input takes a line of CSV, and --set a YAML list. Both also take plain names between commas.
+	needsQuotes := func(column string) bool {
+		return column != strings.TrimSpace(column) || column == "null" || strings.ContainsAny(column, ",\"[\r\n")
+	}
+	if name == "input" && slices.ContainsFunc(reading.Input, needsQuotes) {
+		value = string(job.Canonical(reading.Input))
+		if later == "" {
+			value = csvLine(reading.Input)
+		}
+	}
+
+	if later != "" {
+		return "--set", job.KeyInDataset(later, name) + "=" + value
+	}
+	return "--" + name, value
+}
+
+func csvLine(cells []string) string {
+	var line strings.Builder
+	_ = csv.NewWriter(&line).WriteAll([][]string{cells}) // A strings.Builder cannot fail.
+	return strings.TrimSuffix(line.String(), "\n")
+}
+
+// withFlag returns a copy of a command line with one more flag. It goes before "--", after which nothing is a flag.
+func withFlag(command []string, flag, value string) []string {
+	end := slices.Index(command, "--")
+	if end < 0 {
+		end = len(command)
+	}
+	return slices.Concat(command[:end], []string{flag, value}, command[end:])
+}
+
+// quoteOperands quotes the last arguments of a printed command, which may be texts. If one begins with a dash, "--" comes first.
+func quoteOperands(args ...string) string {
+	if slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "-") }) {
+		return "-- " + shell.Quote(args...)
+	}
+	return shell.Quote(args...)
 }

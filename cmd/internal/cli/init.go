@@ -7,9 +7,10 @@ import (
 	"os"
 	"strings"
 
-	"carillon/job"
-
 	"github.com/spf13/cobra"
+
+	"carillon/internal/shell"
+	"carillon/job"
 )
 
 // initFlags are the flags of `carillon init`.
@@ -58,7 +59,8 @@ func (f initFlags) run(cmd *cobra.Command, file string) error {
 	}
 
 	return printResult(cmd, map[string]string{"recipe": out}, fmt.Sprintf(
-		"%s is written; look at the data with carillon preview %[1]s, and train with carillon train %[1]s\n", out))
+		"%s is written; look at the data with carillon preview %s, and train with carillon train %[2]s\n",
+		out, shell.Quote(shell.Path(out))))
 }
 
 // text returns the recipe for a data file.

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -26,10 +25,6 @@ command prints the last of them to standard error.`,
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing until the job has ended")
 	return cmd
 }
-
-// controlCharacters matches all control characters except newline and tab. They are replaced in the logs of other
-// machines, which could otherwise send escape sequences to this terminal.
-var controlCharacters = regexp.MustCompile(`[^\PC\n\t]`)
 
 func printLogs(cmd *cobra.Command, c *client.Client, id job.ID, follow bool) error {
 	out := json.NewEncoder(cmd.OutOrStdout())
@@ -65,7 +60,7 @@ func printLogs(cmd *cobra.Command, c *client.Client, id job.ID, follow bool) err
 		for _, l := range c.LostLogs(cmd.Context(), id) {
 			text := fmt.Sprintf("machine %s was lost at %s; its last lines:\n%s", l.Machine.Name(), l.Time.Format(time.RFC3339), l.Text)
 			if !shown[text] {
-				cmd.PrintErr(controlCharacters.ReplaceAllString(text, "?"))
+				cmd.PrintErr(text)
 			}
 			shown[text] = true
 		}

@@ -7,13 +7,13 @@ import (
 	"slices"
 	"strings"
 
-	"al.essio.dev/pkg/shellescape"
 	"github.com/agnivade/levenshtein"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"carillon"
 	"carillon/data/records"
+	"carillon/internal/shell"
 	"carillon/job/recipe"
 )
 
@@ -154,7 +154,7 @@ func unknownCommand(cmd *cobra.Command, word string) error {
 	}
 
 	if cmd == root && (isYAML(word) || records.IsFileName(word)) {
-		return usage(cmd, "unknown command %q; use %s train %s", word, root.Name(), shellescape.Quote(word))
+		return usage(cmd, "unknown command %q; use %s train %s", word, root.Name(), shell.Quote(shell.Path(word)))
 	}
 	if paths := commandsNamed(cmd, word); paths != nil {
 		return usage(cmd, "unknown command %q; use %s", word, strings.Join(paths, " or "))
@@ -311,9 +311,9 @@ func adviceForArgument(cmd *cobra.Command, arg string) string {
 
 	switch {
 	case strings.Contains(arg, "=") && hasFlag(cmd, "set"):
-		return "use --set " + shellescape.Quote(arg)
+		return "use --set " + shell.Quote(arg)
 	case bareKey >= 0:
-		return "use --set " + shellescape.Quote(changes[bareKey]+"="+arg)
+		return "use --set " + shell.Quote(changes[bareKey]+"="+arg)
 	case strings.EqualFold(arg, "true"), strings.EqualFold(arg, "false"):
 		return "a flag that turns something on takes no value"
 	case isSecondDataFile && hasFlag(cmd, "epochs"):
@@ -329,7 +329,7 @@ func adviceForArgument(cmd *cobra.Command, arg string) string {
 	flags.Visit(func(f *pflag.Flag) {
 		if takesList(f) {
 			first := strings.Trim(f.Value.String(), "[]")
-			advice = "if it is part of a list, use commas: --" + f.Name + " " + shellescape.Quote(first+","+arg)
+			advice = "if it is part of a list, use commas: --" + f.Name + " " + shell.Quote(first+","+arg)
 		}
 	})
 	return advice

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"carillon/internal/terminal"
 	"carillon/internal/texttable"
 )
 
@@ -27,6 +28,15 @@ func wantsColor(cmd *cobra.Command) bool {
 		return true
 	}
 	return isTerminal(cmd.OutOrStdout()) && os.Getenv("NO_COLOR") == ""
+}
+
+// dataOut returns standard output for data, such as predictions. A pipe or a file gets it exactly, and a terminal escaped.
+func dataOut(cmd *cobra.Command) io.Writer {
+	w := cmd.OutOrStdout()
+	if isTerminal(w) {
+		return w
+	}
+	return terminal.Raw(w)
 }
 
 // printResult prints v as one line of JSON with --json, and otherwise the text.
@@ -51,7 +61,7 @@ func printDone(cmd *cobra.Command, err error, format string, args ...any) error 
 
 // printValue prints a single string, or with --json the object {name: value}.
 func printValue(cmd *cobra.Command, name, value string) error {
-	return printResult(cmd, map[string]string{name: value}, value+"\n")
+	return printLines(cmd, map[string]string{name: value}, value)
 }
 
 // aligned formats v with the given function, and returns the text with its tab-separated cells aligned in columns.
@@ -62,12 +72,20 @@ func aligned[T any](write func(io.Writer, T), v T) string {
 }
 
 // printList prints a line for each item, or a JSON array.
-func printList(cmd *cobra.Command, items []string) error {
-	var text strings.Builder
-	for _, item := range items {
-		text.WriteString(item + "\n")
+func printList(cmd *cobra.Command, items []string) error { return printLines(cmd, items, items...) }
+
+// printLines prints v with --json, and otherwise lines that a script may read, such as paths.
+func printLines(cmd *cobra.Command, v any, lines ...string) error {
+	if wantsJSON(cmd) {
+		return printResult(cmd, v, "")
 	}
-	return printResult(cmd, items, text.String())
+
+	for _, line := range lines {
+		if _, err := fmt.Fprintln(dataOut(cmd), line); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // wrapFor breaks a sentence between its words if w is a terminal. Scripts get each message on one line.

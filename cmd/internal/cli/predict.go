@@ -8,7 +8,6 @@ import (
 	"strings"
 	"unicode"
 
-	"al.essio.dev/pkg/shellescape"
 	"github.com/spf13/cobra"
 
 	"carillon"
@@ -88,7 +87,7 @@ func (f predictFlags) run(cmd *cobra.Command, model string, args []string) error
 	hasSpace := func(arg string) bool { return strings.ContainsFunc(arg, unicode.IsSpace) }
 	if len(args) > 2 && !slices.ContainsFunc(args, hasSpace) {
 		env.Emit(run.Warning{Text: fmt.Sprintf("these are %d texts of one word each; for one text, quote it: %s",
-			len(args), shellescape.Quote(strings.Join(args, " ")))})
+			len(args), quoteOperands(strings.Join(args, " ")))})
 	}
 
 	inputs, err := streamInputs(cmd, m, data, args)

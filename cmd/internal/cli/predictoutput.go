@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
+	"carillon/internal/terminal"
 )
 
 // predictor applies a model to the inputs, and writes and counts the predictions. It has a method for each kind of output.
@@ -65,7 +66,7 @@ func (p *predictor) printCSV() error {
 
 	// Remove the file now: if the reader closes the pipe, SIGPIPE ends this process without running deferred calls.
 	_ = os.RemoveAll(dir)
-	if _, err := io.Copy(p.cmd.OutOrStdout(), table); err != nil {
+	if _, err := io.Copy(dataOut(p.cmd), table); err != nil {
 		return errors.Join(failure, err)
 	}
 
@@ -82,6 +83,12 @@ func (p *predictor) printJSON() error {
 
 // printLines prints a human-readable line for each prediction.
 func (p *predictor) printLines() error {
+	// On a terminal, a label or a text must not start another cell or line.
+	cell := func(text string) string { return text }
+	if isTerminal(p.cmd.OutOrStdout()) {
+		cell = terminal.EscapeLine
+	}
+
 	return p.print(func(w io.Writer, c carillon.Chunk) error {
 		for i, prediction := range c.Predictions {
 			if prediction.Reasoning != "" {
@@ -90,7 +97,7 @@ func (p *predictor) printLines() error {
 
 			line := p.model.Describe(prediction)
 			if prediction.LeftOut == "" && !p.model.Task.Generates() {
-				line += "\t" + c.Inputs[i].Text
+				line = cell(line) + "\t" + cell(c.Inputs[i].Text)
 			}
 
 			if _, err := fmt.Fprintln(w, line); err != nil {
@@ -103,7 +110,7 @@ func (p *predictor) printLines() error {
 
 // printWhileGenerating streams the answer to a single prompt.
 func (p *predictor) printWhileGenerating() error {
-	out := p.view.withoutStatus(p.cmd.OutOrStdout())
+	out := p.view.withoutStatus(dataOut(p.cmd))
 	streamTo(&p.options.GenerationConfig, out, p.view.withoutStatus(p.cmd.ErrOrStderr()))
 
 	return p.predict(func(c carillon.Chunk) error { return endStream(out, c.Predictions[0].AnswerTruncated) })
@@ -111,7 +118,7 @@ func (p *predictor) printWhileGenerating() error {
 
 // print prints each batch of predictions as soon as it is ready.
 func (p *predictor) print(format func(io.Writer, carillon.Chunk) error) error {
-	out := bufio.NewWriter(p.cmd.OutOrStdout())
+	out := bufio.NewWriter(dataOut(p.cmd))
 
 	err := p.predict(func(c carillon.Chunk) error {
 		if p.view.terminal {

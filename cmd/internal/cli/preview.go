@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"carillon"
+	"carillon/internal/terminal"
 	"carillon/run/report"
 )
 
@@ -81,5 +82,5 @@ func (f previewFlags) run(cmd *cobra.Command, file string) error {
 	if wantsJSON(cmd) {
 		return preview.WriteJSON(cmd.OutOrStdout())
 	}
-	return preview.WriteText(cmd.OutOrStdout(), wantsColor(cmd))
+	return preview.WriteText(terminal.Raw(cmd.OutOrStdout()), wantsColor(cmd))
 }

@@ -35,7 +35,7 @@ func push(cmd *cobra.Command, dir, name string, public bool) error {
 	_, statErr := os.Stat(dir)
 	argumentsAreSwapped := statErr != nil && inspect.KindOf(name) != ""
 	if argumentsAreSwapped {
-		return usage(cmd, "the model comes first: carillon push %s %s", name, dir)
+		return usage(cmd, "the model comes first: carillon push %s", quoteOperands(name, dir))
 	}
 
 	env, v := envFlags{}.env(cmd)

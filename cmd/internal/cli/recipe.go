@@ -12,6 +12,7 @@ import (
 	"carillon"
 	"carillon/data/records"
 	"carillon/internal/hub"
+	"carillon/internal/shell"
 	"carillon/job/recipe"
 	"carillon/run"
 )
@@ -153,8 +154,9 @@ func loadRecipe(path string, pending []string) (carillon.Recipe, error) {
 
 	loaded, err := recipe.Load(path, pending...)
 	if err != nil && records.IsFileName(path) {
-		err = fmt.Errorf("%s is data, not a recipe: carillon train %[1]s --base MODEL trains on it, "+
-			"and carillon init %[1]s --base MODEL writes a recipe; docs/guides/base-models.md helps you to choose a model", path)
+		err = fmt.Errorf("%s is data, not a recipe: carillon train %s --base MODEL trains on it, "+
+			"and carillon init %[2]s --base MODEL writes a recipe; docs/guides/base-models.md helps you to choose a model",
+			path, shell.Quote(shell.Path(path)))
 	}
 	return loaded, err
 }

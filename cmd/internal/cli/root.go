@@ -16,6 +16,7 @@ import (
 
 	"carillon"
 	"carillon/internal/subprocess"
+	"carillon/internal/terminal"
 )
 
 // Main runs a program with the arguments of this process, and exits. The first signal cancels the command's
@@ -40,8 +41,12 @@ func Main(program *cobra.Command) {
 const stoppedStatus = 3
 
 // execute runs a program and returns its exit status: 1 for an error, 2 for a wrong command line, or
-// stoppedStatus.
-func execute(ctx context.Context, cmd *cobra.Command, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+// stoppedStatus. All that the program prints is escaped here, unless it uses terminal.Raw.
+func execute(ctx context.Context, cmd *cobra.Command, args []string, stdin io.Reader, rawOut, rawErr io.Writer) int {
+	stdout := terminal.NewWriter(rawOut)
+	stderr := terminal.NewWriter(rawErr)
+	defer func() { _ = errors.Join(stdout.Flush(), stderr.Flush()) }() // There is nowhere left to report an error.
+
 	cmd.SilenceErrors = true // Errors are printed below.
 	cmd.SilenceUsage = true
 	cmd.CompletionOptions.HiddenDefaultCmd = !cmd.HasSubCommands()

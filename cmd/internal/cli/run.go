@@ -13,13 +13,14 @@ import (
 	"strconv"
 	"strings"
 
-	"al.essio.dev/pkg/shellescape"
 	"github.com/jedib0t/go-pretty/v6/text"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"carillon"
 	"carillon/export"
+	"carillon/internal/shell"
+	"carillon/internal/terminal"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
@@ -213,7 +214,7 @@ func withForkCommand(cmd *cobra.Command, store string, err error) error {
 	}
 
 	dir := relative(e.Run.Dir)
-	args := []string{dir, "--fork", fmt.Sprint(e.Step)}
+	args := []string{shell.Path(dir), "--fork", fmt.Sprint(e.Step)}
 	for _, change := range e.Set {
 		args = append(args, "--set", change)
 	}
@@ -222,7 +223,7 @@ func withForkCommand(cmd *cobra.Command, store string, err error) error {
 	if store != "" && hasFlag(cmd, "store") && !strings.Contains(command, " --store ") {
 		args = append(args, "--store", store)
 	}
-	return fmt.Errorf("%w:\n  %s %s", err, command, shellescape.QuoteCommand(append(args, "--out", dir+suffix)))
+	return fmt.Errorf("%w:\n  %s %s", err, command, shell.Quote(append(args, "--out", dir+suffix)...))
 }
 
 // printRun handles the run and the error that carillon.Train has returned. After an error, it prints the run only if
@@ -251,15 +252,15 @@ func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, store string) (err 
 		err = json.NewEncoder(w).Encode(r)
 	case r.State == job.Running && hasFlag(cmd, "detach"):
 		_, err = fmt.Fprintf(w, "job %s runs on its hosts; attach to it, or fetch its result, with: %s %s --resume\n",
-			r.Job, sameCommand(cmd), shellescape.Quote(r.Dir))
+			r.Job, sameCommand(cmd), shell.Quote(shell.Path(r.Dir)))
 	case r.State == job.Running:
 		_, err = fmt.Fprintf(w, "job %s is submitted; see its progress with carillon jobs status %[1]s and carillon jobs logs %[1]s\n",
 			r.Job)
 	case r.State == job.Stopped:
 		_, err = fmt.Fprintf(w, "stopped after step %d; continue with: %s %s --resume\n",
-			r.Steps, sameCommand(cmd), shellescape.Quote(r.Dir))
+			r.Steps, sameCommand(cmd), shell.Quote(shell.Path(r.Dir)))
 	default:
-		_, err = io.WriteString(w, f.describeResult(cmd, r, store))
+		_, err = io.WriteString(terminal.Raw(w), f.describeResult(cmd, r, store))
 		isFarWorse := r.Scores != nil && r.Scores.Main().Standing == metrics.FarWorse
 		if !isFarWorse {
 			cmd.PrintErrf("use it: %s\n", useCommand(r))
@@ -269,48 +270,50 @@ func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, store string) (err 
 
 	if r.NotEvaluated != "" {
 		cmd.PrintErrf("the result is not evaluated here: %s\nevaluate it with: carillon eval %s\n",
-			r.NotEvaluated, shellescape.Quote(r.Dir))
+			r.NotEvaluated, shell.Quote(shell.Path(r.Dir)))
 	}
 	return err
 }
 
-// describeResult summarizes a finished run's result and scores, and suggests what to try if they are poor.
+// describeResult summarizes a finished run's result and scores, and suggests what to try if they are poor. The text is escaped,
+// and may have colors.
 func (f runFlags) describeResult(cmd *cobra.Command, r *carillon.Run, store string) string {
 	w := cmd.OutOrStdout()
 
 	lines := report.Summary(r, f.verbose)
 	for i, line := range lines {
-		lines[i] = wrapFor(w, line)
+		lines[i] = wrapFor(w, terminal.Escape(line))
 		if r.Scores != nil && wantsColor(cmd) && strings.HasPrefix(line, r.Scores.Strongest().Claim()) {
 			lines[i] = text.Bold.Sprint(lines[i])
 		}
 	}
 
 	for i, a := range r.AllAdvice() {
+		advice := terminal.Escape(a.Text)
 		if len(a.Set) == 0 && a.Command == nil {
-			lines = append(lines, wrapFor(w, a.Text))
+			lines = append(lines, wrapFor(w, advice))
 			continue
 		}
 
 		command := againCommand(cmd, r, store, fmt.Sprint("-", 2+i), a.Set)
 		if a.Command != nil {
-			command = cmd.Root().Name() + " " + shellescape.QuoteCommand(a.Command)
+			command = cmd.Root().Name() + " " + shell.Quote(a.Command...)
 		}
-		lines = append(lines, wrapFor(w, a.Text+":"), "  "+command)
+		lines = append(lines, wrapFor(w, advice+":"), "  "+command)
 	}
 	return strings.Join(lines, "\n") + "\n"
 }
 
 // useCommand suggests a command line for the trained model, such as `carillon chat runs/chats`.
 func useCommand(r *carillon.Run) string {
-	dir := shellescape.Quote(relative(r.Dir))
+	dir := shell.Quote(shell.Path(relative(r.Dir)))
 	input, _ := export.ReadInputFormat(r.Export) // If the format is unreadable, assume that the input is one text.
 	isMasked := r.Task.PredictsTokens() && !r.Task.Generates()
 	takesSeveralTexts := len(input.Columns()) > 1 || r.Task == tasks.Reward || r.Task == tasks.Reranker
 
 	switch {
 	case isMasked && r.ExportsFullModel():
-		return "carillon train DATA --base " + shellescape.Quote(relative(r.Export))
+		return "carillon train DATA --base " + shell.Quote(relative(r.Export))
 	case isMasked && job.MethodNamed(r.Method).Merges:
 		return "carillon export " + dir + " --format merged"
 	case isMasked:
@@ -335,7 +338,7 @@ func relative(path string) string {
 // againCommand suggests a command line that trains a run's recipe again, with the given key=value changes. The suffix,
 // such as "-2", is appended to the output directory and the job's name.
 func againCommand(cmd *cobra.Command, r *carillon.Run, store, suffix string, changes []string) string {
-	args := []string{r.Path(r.Files.Recipe)}
+	args := []string{shell.Path(r.Path(r.Files.Recipe))}
 	if hasFlag(cmd, "name") {
 		name, _ := r.Job.Split()
 		args = append(args, "--name", string(name)+suffix)
@@ -348,7 +351,7 @@ func againCommand(cmd *cobra.Command, r *carillon.Run, store, suffix string, cha
 	for _, change := range changes {
 		args = append(args, "--set", change)
 	}
-	return sameCommand(cmd) + " " + shellescape.QuoteCommand(append(args, "--out", r.Dir+suffix))
+	return sameCommand(cmd) + " " + shell.Quote(append(args, "--out", r.Dir+suffix)...)
 }
 
 // sameCommand returns the current command with only the flags that must be repeated to resume or rerun the job, such as
@@ -365,7 +368,7 @@ func sameCommand(cmd *cobra.Command) string {
 			return
 		}
 
-		text += " " + shellescape.QuoteCommand(flagArguments(f))
+		text += " " + shell.Quote(flagArguments(f)...)
 	})
 	return text
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"carillon/internal/terminal"
 	"carillon/run"
 )
 
@@ -33,7 +34,7 @@ func (l *runLog) add(message string) error {
 		return nil
 	}
 
-	fmt.Fprintln(&l.pending, time.Now().Format(time.DateTime), message)
+	fmt.Fprintln(&l.pending, time.Now().Format(time.DateTime), terminal.Escape(message))
 	if l.dir == "" {
 		return nil
 	}

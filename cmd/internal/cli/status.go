@@ -15,6 +15,7 @@ import (
 
 	"carillon/cluster/api"
 	"carillon/cluster/client"
+	"carillon/internal/shell"
 	"carillon/job"
 	"carillon/run/report"
 	"carillon/train"
@@ -73,7 +74,7 @@ func readStatus(ctx context.Context, c *client.Client, id job.ID) (s jobStatus, 
 		return s, err
 	}
 
-	s.Export = fmt.Sprintf("carillon export --store '%s' --job %s --identity %.16s --out DIR", cluster.Store, s.Job, s.Identity)
+	s.Export = fmt.Sprintf("carillon export --store %s --job %s --identity %.16s --out DIR", shell.Quote(cluster.Store), s.Job, s.Identity)
 	return s, nil
 }
 

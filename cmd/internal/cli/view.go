@@ -13,6 +13,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/text"
 	"golang.org/x/term"
 
+	"carillon/internal/terminal"
 	"carillon/run"
 )
 
@@ -44,6 +45,10 @@ func newView(w io.Writer) *view { return &view{w: w, terminal: isTerminal(w)} }
 
 // isTerminal reports whether a reader or a writer is a terminal.
 func isTerminal(stream any) bool {
+	if w, ok := stream.(io.Writer); ok {
+		stream = terminal.Raw(w)
+	}
+
 	f, ok := stream.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }
@@ -257,7 +262,7 @@ func bar(step, steps uint64) string {
 // clear removes the status line from a terminal.
 func (v *view) clear() {
 	if v.drawn {
-		fmt.Fprint(v.w, "\r"+text.EraseLine.Sprint())
+		fmt.Fprint(terminal.Raw(v.w), "\r"+text.EraseLine.Sprint())
 		v.drawn = false
 	}
 }
@@ -267,6 +272,6 @@ func (v *view) draw() {
 	if !v.terminal || v.line == "" {
 		return
 	}
-	fmt.Fprint(v.w, text.Trim(v.line, widthOf(v.w)-1))
+	fmt.Fprint(v.w, text.Trim(terminal.EscapeLine(v.line), widthOf(v.w)-1))
 	v.drawn = true
 }

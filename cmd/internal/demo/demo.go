@@ -12,10 +12,9 @@ import (
 
 	"github.com/shirou/gopsutil/v4/mem"
 
-	"al.essio.dev/pkg/shellescape"
-
 	"carillon"
 	"carillon/backend"
+	"carillon/internal/shell"
 	"carillon/job"
 	"carillon/metrics"
 	"carillon/run/report"
@@ -239,9 +238,9 @@ func (d *demo) show(ctx context.Context, r *carillon.Run) error {
 			report.OneLine(prompt), report.OneLine(untuned[i].Answer), report.OneLine(tuned[i].Answer))
 	}
 
-	command := "predict " + shellescape.QuoteCommand([]string{r.Dir, "func main"})
+	command := "predict " + shell.Quote(shell.Path(r.Dir), "func main")
 	if d.chat {
-		command = "chat " + shellescape.Quote(r.Dir)
+		command = "chat " + shell.Quote(shell.Path(r.Dir))
 	}
 	d.note("\nask it yourself: carillon %s\nreport: %s", command, r.Path(r.Files.Report))
 	return nil
