@@ -18,8 +18,19 @@ func (e *Encoder) Int(n int) { e.b = binary.AppendVarint(e.b, int64(n)) }
 // Int32 appends a number.
 func (e *Encoder) Int32(n int32) { e.Int(int(n)) }
 
-// Int32s appends a slice of numbers.
-func (e *Encoder) Int32s(numbers []int32) { EncodeSlice(e, numbers, e.Int32) }
+// Int32s appends a slice of numbers, as EncodeSlice would. It has its own loop, because every token passes through it.
+func (e *Encoder) Int32s(numbers []int32) {
+	if numbers == nil {
+		e.Int(-1)
+		return
+	}
+
+	b := binary.AppendVarint(e.b, int64(len(numbers)))
+	for _, n := range numbers {
+		b = binary.AppendVarint(b, int64(n))
+	}
+	e.b = b
+}
 
 // Bool appends a truth value.
 func (e *Encoder) Bool(b bool) {
@@ -56,15 +67,19 @@ type Decoder struct{ rest string }
 func NewDecoder(item []byte) *Decoder { return &Decoder{rest: string(item)} }
 
 // Int reads a number.
-func (d *Decoder) Int() int {
-	// This is binary.Varint for a string.
+func (d *Decoder) Int() (n int) {
+	n, d.rest = cutVarint(d.rest)
+	return n
+}
+
+// cutVarint is binary.Varint for a string.
+func cutVarint(s string) (n int, rest string) {
 	var zigzag uint64
 	for i := 0; ; i++ {
-		b := d.rest[i]
+		b := s[i]
 		zigzag |= uint64(b&0x7F) << (7 * i)
 		if b < 0x80 {
-			d.rest = d.rest[i+1:]
-			return int(zigzag>>1) ^ -int(zigzag&1)
+			return int(zigzag>>1) ^ -int(zigzag&1), s[i+1:]
 		}
 	}
 }
@@ -72,8 +87,24 @@ func (d *Decoder) Int() int {
 // Int32 reads a number.
 func (d *Decoder) Int32() int32 { return int32(d.Int()) }
 
-// Int32s reads a slice of numbers.
-func (d *Decoder) Int32s() []int32 { return DecodeSlice(d, d.Int32) }
+// Int32s reads a slice of numbers, as DecodeSlice would. It has its own loop, because every token passes through it.
+func (d *Decoder) Int32s() []int32 {
+	length := d.Int()
+	if length < 0 {
+		return nil
+	}
+
+	numbers := make([]int32, length)
+	rest := d.rest
+	for i := range numbers {
+		var n int
+		n, rest = cutVarint(rest)
+		numbers[i] = int32(n)
+	}
+
+	d.rest = rest
+	return numbers
+}
 
 // Bool reads a truth value.
 func (d *Decoder) Bool() bool { return d.Int() != 0 }
