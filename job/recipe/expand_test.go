@@ -2,6 +2,8 @@ package recipe
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -25,6 +27,17 @@ func TestAliasesHaveALimit(t *testing.T) {
 		if _, err := Parse("r.yaml", []byte(text)); err == nil || !strings.Contains(err.Error(), "16 MiB, the limit") {
 			t.Errorf("%s: err = %.200v; want one that names the limit", name, err)
 		}
+	}
+}
+
+func TestARecipeFileHasALimit(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "r.yaml")
+	if err := os.WriteFile(path, make([]byte, maxFileBytes+1), 0o644); err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := Load(path); err == nil || !strings.Contains(err.Error(), "longer than 16 MiB, the limit") {
+		t.Errorf("err = %.200v; want one that names the limit", err)
 	}
 }
 

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
 
+	"carillon/internal/bounded"
 	"carillon/job"
 	"carillon/job/tasks"
 )
@@ -39,9 +39,12 @@ type written struct {
 	source Source
 }
 
+// maxFileBytes limits a recipe's file. That is enough to list the most classes that a job may have.
+const maxFileBytes = 16 << 20
+
 // Load reads a recipe from a YAML or JSON file, as Parse does. The error is a *job.InputError.
 func Load(path string, pending ...string) (Recipe, error) {
-	text, err := os.ReadFile(path)
+	text, err := bounded.ReadFile(path, maxFileBytes)
 	if err != nil {
 		return Recipe{}, job.BadInput(fmt.Errorf("recipe: %w", err))
 	}
