@@ -28,7 +28,7 @@ const (
 // budget limits the bytes that one pass over the files of a dataset produces.
 type budget struct {
 	allowedGB float64 // the dataset's max_expanded_gb
-	fileBytes int64   // the size of the files that have been opened
+	fileBytes int64   // the size of the files so far; a compressed one counts as far as it has been read
 
 	// A compressed text becomes bytes first, and records then. The limit applies to both, and not to their sum.
 	decompressed int64
@@ -80,19 +80,48 @@ func (b *budget) exceeded() error {
 	return job.FixableInDataset(err, "max_expanded_gb", strconv.FormatFloat(math.Ceil(raiseBy*gb), 'f', 0, 64))
 }
 
-// meter returns a reader of the decompressed content r of a file, which fails when the budget is spent.
-func (b *budget) meter(name string, r io.Reader) io.Reader {
-	return &meteredReader{name: name, r: r, budget: b}
+// open counts the size of a file that is not compressed as a whole.
+func (b *budget) open(name string, size int64) {
+	if _, compression := cutCompression(name); compression == "" {
+		b.fileBytes += size
+	}
 }
 
+// decompress returns a reader of a file's content, which fails when the budget is spent. Only the part of the file that has been
+// read adds to the budget, so the time until a refusal does not grow with the file.
+func (b *budget) decompress(name string, in io.Reader) (io.ReadCloser, error) {
+	if _, compression := cutCompression(name); compression == "" {
+		return decompress(name, in)
+	}
+
+	r, err := decompress(name, countingReader{Reader: in, n: &b.fileBytes})
+	if err != nil {
+		return nil, err
+	}
+	return &meteredReader{ReadCloser: r, name: name, budget: b}, nil
+}
+
+// countingReader adds the bytes that are read to n.
+type countingReader struct {
+	io.Reader
+	n *int64
+}
+
+func (c countingReader) Read(p []byte) (int, error) {
+	n, err := c.Reader.Read(p)
+	*c.n += int64(n)
+	return n, err
+}
+
+// meteredReader charges decompressed content to a budget.
 type meteredReader struct {
+	io.ReadCloser
 	name   string
-	r      io.Reader
 	budget *budget
 }
 
 func (m *meteredReader) Read(p []byte) (int, error) {
-	n, err := m.r.Read(p)
+	n, err := m.ReadCloser.Read(p)
 	if err := m.budget.spendDecompressed(int64(n)); err != nil {
 		return 0, fmt.Errorf("%s: %w", m.name, err)
 	}

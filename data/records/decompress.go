@@ -111,14 +111,14 @@ func decompressWhole(name string, in *io.SectionReader, b *budget) (*io.SectionR
 		return in, io.NopCloser(nil), nil
 	}
 
-	r, err := decompress(name, in)
+	r, err := b.decompress(name, in)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer r.Close()
 
 	whole := &cache.TempFile{}
-	if _, err := io.Copy(whole, b.meter(name, r)); err != nil {
+	if _, err := io.Copy(whole, r); err != nil {
 		return nil, nil, errors.Join(err, whole.Close())
 	}
 	return whole.Reader(), whole, nil

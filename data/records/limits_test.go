@@ -229,3 +229,36 @@ func TestALongKeyIsNotRepeatedForEachFieldInIt(t *testing.T) {
 		t.Errorf("%d MB for a file of %d kB", allocated>>20, len(text)>>10)
 	}
 }
+
+func TestALongRecordTakesLittleMoreMemoryThanTheLimit(t *testing.T) {
+	lower(t, &maxRecord, 4<<20)
+	record := `{"text":"` + strings.Repeat("a", 4*maxRecord) + `"}`
+
+	for name, text := range map[string]string{"x.jsonl": record, "x.json": "[" + record + "]"} {
+		path := file(t, name, text)
+
+		var errs []error
+		allocated := allocatedBy(func() { _, errs = readRecords(t, job.Dataset{Path: path}) })
+
+		if len(errs) != 1 || !errors.Is(errs[0], errLimit) || allocated > 3*uint64(maxRecord) {
+			t.Errorf("%s: errors %v after %d MiB; want one about the limit within 12 MiB", name, errs, allocated>>20)
+		}
+	}
+}
+
+func TestALargerBombIsRefusedAsEarly(t *testing.T) {
+	lowerBudget(t)
+	part := string(compress(t, "x.gz", []byte(`{"text":"`+strings.Repeat("a", 100_000)+"\"}\n")))
+
+	recordsRead := func(parts int) int {
+		got, errs := readRecords(t, job.Dataset{Path: file(t, "x.jsonl.gz", strings.Repeat(part, parts))})
+		if len(errs) != 1 || !strings.Contains(errs[0].Error(), "raise max_expanded_gb") {
+			t.Fatalf("errors %v; want one that names the budget", errs)
+		}
+		return len(got)
+	}
+
+	if small, large := recordsRead(1000), recordsRead(10_000); large != small {
+		t.Errorf("%d records of the larger file were read, and %d of the smaller", large, small)
+	}
+}

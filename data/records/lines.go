@@ -53,11 +53,25 @@ func (l *lineReader) read() ([]byte, error) {
 	l.long = append(l.long[:0], part...)
 	for err == bufio.ErrBufferFull {
 		part, err = l.r.ReadSlice('\n')
-		if len(l.long) <= maxRecord+2 {
-			l.long = append(l.long, part...)
-		}
+		l.long = appendToRecord(l.long, part)
 	}
 	return l.long, notEOF(err)
+}
+
+// appendToRecord appends to the text of a record, and drops what follows once the text is certainly longer than maxRecord. It
+// allocates twice that size at most, where append would allocate five times as much in all.
+func appendToRecord(text, part []byte) []byte {
+	longest := maxRecord + len("\r\n") + 1
+	part = part[:min(len(part), max(0, longest-len(text)))]
+
+	if needed := len(text) + len(part); needed > cap(text) {
+		size := 2 * needed
+		if size > longest/2 {
+			size = longest
+		}
+		text = append(make([]byte, 0, size), text...)
+	}
+	return append(text, part...)
 }
 
 func notEOF(err error) error {

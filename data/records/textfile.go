@@ -49,13 +49,13 @@ func openText(f *File, in *io.SectionReader, encoding string, reads passes, clea
 		return nil, err
 	}
 
-	decompressed, err := decompress(f.Name, in)
+	decompressed, err := f.budget.decompress(f.Name, in)
 	if err != nil {
 		return nil, err
 	}
 	*cleanup = append(*cleanup, decompressed.Close)
 
-	r := bufio.NewReaderSize(f.budget.meter(f.Name, decompressed), bufferSize)
+	r := bufio.NewReaderSize(decompressed, bufferSize)
 	if err := checkIsText(f.Name, r, encoding); err != nil {
 		return nil, err
 	}
