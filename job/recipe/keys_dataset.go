@@ -84,7 +84,7 @@ func datasetKeys() []key {
 			remote:   anyValue,
 		},
 		{name: "datasets.field", doc: "the only list of objects", remote: anyValue},
-		{name: "datasets.encoding", doc: "detected among UTF-8, UTF-16 and Windows-1252", remote: anyValue},
+		{name: "datasets.encoding", doc: "UTF-8; a byte order mark takes precedence", remote: anyValue},
 		{name: "datasets.sheet", doc: "the first", remote: anyValue},
 		{
 			name:            "datasets.max_expanded_gb",
