@@ -35,6 +35,7 @@ type exampleRules struct {
 	needsKey    bool // a record without a value in the splitBy column is bad
 	byQuery     bool // without a split key, the example's text is its key
 	balanceBy   string
+	marks       []schema.RecordMark // the unused columns that may say how much a record counts
 }
 
 // collected holds the examples of a dataset, and what was left out.
@@ -65,6 +66,10 @@ func readDataset(ctx context.Context, d recipeDataset, settings ReadSettings, o 
 	c := &collector{datasetFiles: files, rules: rules}
 	if err := c.findSchema(ctx, settings.Labels, o); err != nil {
 		return nil, c.source, err
+	}
+
+	if settings.checksMarks && !d.validation {
+		c.rules.marks = c.unusedMarks()
 	}
 
 	// A resumed job reads the same files with the settings that have now been filled in.
@@ -152,6 +157,19 @@ func (c *collector) findSchema(ctx context.Context, labels []string, o guess.Opt
 		return fmt.Errorf("split_by: %s; it is an object: expected a column of texts, numbers or dates", o.SplitBy)
 	}
 	return nil
+}
+
+// unusedMarks returns the columns that may say how much a record counts, and have no other role. If the recipe names its input, the
+// columns with everyday names are taken for data that it has left out.
+func (c *collector) unusedMarks() (marks []schema.RecordMark) {
+	for _, m := range schema.RecordMarks {
+		column := c.source.Reading.Column(m.Column)
+		isLeftOut := m.IsEveryday && c.InputColumns() != nil
+		if column != nil && column.Role == guess.NotUsed && !isLeftOut {
+			marks = append(marks, m)
+		}
+	}
+	return marks
 }
 
 // firstWithEachValue returns the index of the first stored record that has each distinct value of some columns. It stops at
@@ -244,6 +262,12 @@ func (c *collector) addExample(found *collected, k int, r records.Record) error 
 	}
 	if err != nil {
 		return err
+	}
+
+	for _, mark := range c.rules.marks {
+		if err := mark.Check(r); err != nil {
+			return err
+		}
 	}
 
 	if c.splitBy != nil {

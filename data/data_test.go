@@ -95,7 +95,7 @@ func TestReadErrors(t *testing.T) {
 			"x.jsonl", "", `{"prompt":"a","completion":""}`,
 			`: no examples: 1 record with a missing value; the first: x.jsonl:1: field "completion" is empty`,
 		},
-		{"x.json", "", "[" + good + `,{"prompt":"a","completion":{}}]`, `, element 2 (line 2): field "completion" is an object`},
+		{"x.json", "", "[" + good + `,{"prompt":"a","completion":[{}]}]`, `, element 2 (line 2): field "prompt" is a string, but`},
 		{
 			"x.csv", "", "prompt,completion\nc,\n",
 			`: no examples: 1 record with a missing value; the first: x.csv:2: field "completion" is empty`,

@@ -136,8 +136,8 @@ func appendLists(b []byte, x *schema.Example) []byte {
 	return b
 }
 
-// chatDetails encodes the tools, extra message fields, loss settings and rejected answer of an example as JSON. It
-// returns nil if the example has none of them.
+// chatDetails encodes the tools, extra message fields, loss settings, rejected answer and template variables of an example as JSON.
+// It returns nil if the example has none of them.
 func chatDetails(x *schema.Example) []byte {
 	type details struct {
 		Fields ordered.Object
@@ -152,15 +152,20 @@ func chatDetails(x *schema.Example) []byte {
 		hasDetails = hasDetails || len(m.Fields)+len(m.NoLoss) > 0 || m.Loss != chat.LossByRole
 	}
 
-	// The values were read from JSON or Parquet, so their types can all be marshaled.
-	if x.Rejected != nil {
-		text, _ := json.Marshal([]any{x.Tools, all, x.Rejected})
-		return text
-	}
-	if !hasDetails {
+	if !hasDetails && x.Rejected == nil && x.Kwargs == "" {
 		return nil
 	}
-	text, _ := json.Marshal([]any{x.Tools, all})
+
+	parts := []any{x.Tools, all}
+	if x.Rejected != nil {
+		parts = append(parts, x.Rejected)
+	}
+	if x.Kwargs != "" {
+		parts = append(parts, string(x.Kwargs))
+	}
+
+	// The values were read from JSON or Parquet, so their types can all be marshaled.
+	text, _ := json.Marshal(parts)
 	return text
 }
 

@@ -18,7 +18,8 @@ func TestHashIncludesEveryField(t *testing.T) {
 		var x schema.Example
 		name := reflect.TypeFor[schema.Example]().Field(i).Name
 		// These fields add no content: given is a part of Prompt, and separator says how the record wrote its labels.
-		if name == "given" || name == "separator" {
+		// HasAttentionMask can only keep padding in a row, which the shard's hash then shows.
+		if name == "given" || name == "separator" || name == "HasAttentionMask" {
 			continue
 		}
 

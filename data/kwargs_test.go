@@ -41,7 +41,9 @@ func TestKwargsMayDifferByRecord(t *testing.T) {
 			fmt.Fprintf(&records, "{%s, \"chat_template_kwargs\": %s}\n", tt.fields, kwargs)
 		}
 
-		r := chatRecipe(t, records.String(), moodTemplate, append(tt.changes, "chat_template_kwargs={mood: calm, tone: high}")...)
+		// Records that differ only in their variables are no duplicates.
+		changes := append([]string{"chat_template_kwargs={mood: calm, tone: high}", "dataset_exact_deduplication=true"}, tt.changes...)
+		r := chatRecipe(t, records.String(), moodTemplate, changes...)
 		c, spec, err := planned(t, r, Model{Tokenizer: tok, ContextLength: 512}, false)
 		if err != nil {
 			t.Fatalf("%s: %v", tt.fields, err)

@@ -16,9 +16,8 @@ func TestTokenizedRecordsAreTakenAsTheyAre(t *testing.T) {
 		`{"input_ids": [0, 1, 2, 0], "attention_mask": [0, 1, 1, 0], "labels": [0, 1, 2, 0]}`: "[1 2] [1 2]",
 		`{"input_ids": [1, 2, 0], "attention_mask": [true, true, false]}`:                     "[1 2] []",
 
-		`{"input_ids": [1, 2], "completion_mask": [0, 1]}`:      `field "completion_mask" is not supported: expected labels instead`,
 		`{"input_ids": [1, 9999]}`:                              "x.jsonl:1: token id 9999 is outside the vocabulary: expected 0 to 256",
-		`{"input_ids": [1, 2], "labels": [1, 9999]}`:            "x.jsonl:1: token id 9999 is outside the vocabulary",
+		`{"input_ids": [1, 2], "labels": [1, 9999]}`:            `x.jsonl:1: field "labels" has 9999 at index 1`,
 		`{"input_ids": [1, -100]}`:                              `x.jsonl:1: field "input_ids" has -100 at index 1: expected a token id`,
 		`{"input_ids": [1, "two"]}`:                             `field "input_ids" has "two" at index 1`,
 		`{"input_ids": [1, 2], "labels": [2]}`:                  `field "labels" has 1 values: expected 2`,

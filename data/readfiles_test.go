@@ -20,7 +20,7 @@ import (
 var badLines = strings.Join([]string{
 	`{"prompt":"1","completion":"a"}`, `{"prompt":"2",`, `{"prompt":"3","completion":"a"}`,
 	`{"prompt":"4"}`, `{"prompt":"5","completion":"a"}`, "{\"prompt\":\"\xff\"}",
-	`{"prompt":"7","completion":"a"}`, `{"prompt":"8","completion":{}}`, `{"prompt":"9","completion":"a"}`,
+	`{"prompt":"7","completion":"a"}`, `{"prompt":"8","completion":[{}]}`, `{"prompt":"9","completion":"a"}`,
 }, "\n")
 
 func TestOnBadRow(t *testing.T) {

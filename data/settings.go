@@ -14,6 +14,8 @@ type ReadSettings struct {
 	Labels   []string     // the classes, if they are known
 	Graders  []job.Grader // GRPO's graders, which may need additional columns
 	Like     *job.Dataset // a dataset whose column settings serve as defaults; nil to infer them
+
+	checksMarks bool // the datasets are new to training, so a record that excludes itself or has a weight is bad
 }
 
 // ReadSettingsOf returns how a job reads its data.

@@ -125,9 +125,6 @@ func (t *exampleTokenizer) lastTurn(x schema.Example) (chat.Row, error) {
 	if !isChat(x) {
 		return chat.Row{}, nil
 	}
-	if last := x.Messages[len(x.Messages)-1]; !last.HasLoss() || last.NoLoss != nil {
-		return chat.Row{}, errors.New("an answer is excluded from the loss; expected whole answers to compare")
-	}
 
 	const maskHistory = true
 	rows, err := t.chat.Encode(x.Conversation(), maskHistory)

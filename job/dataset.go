@@ -80,7 +80,7 @@ type Dataset struct {
 	// FieldContent is the field of a message with its text.
 	FieldContent string `json:"message_field_content,omitempty"`
 	// FieldTraining is the boolean field that decides whether a message contributes to the loss, regardless of its role.
-	// By default, a field named weight, loss, train, training or learn can exclude an assistant's message.
+	// By default, the fields named weight, loss, train, training and learn [decide](../guides/chat.md#choose-what-is-trained).
 	FieldTraining string `json:"message_field_training,omitempty"`
 	// FieldTrainingDetail is the field of a message that lists the spans to include in the loss, in Axolotl's format.
 	FieldTrainingDetail string `json:"message_field_training_detail,omitempty"`

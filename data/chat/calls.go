@@ -190,6 +190,11 @@ func withCallIDs(messages []Message) []Message {
 // toJSON formats a value as chat templates format tool arguments. Parsing this constant cannot fail.
 var toJSON, _ = jinja.Parse("{{ value if value is string else value | tojson }}")
 
+// JSONText formats a value of a record as chat templates do, which is as Python's json.dumps does with ensure_ascii=False.
+func JSONText(value any) (string, error) {
+	return toJSON.Render(map[string]any{"value": templateValue(value)})
+}
+
 // withTextArguments returns the messages with the arguments of their calls as JSON text, which DeepSeek's templates expect.
 func withTextArguments(messages []Message) []Message {
 	messages = slices.Clone(messages)
@@ -201,8 +206,7 @@ func withTextArguments(messages []Message) []Message {
 			function, _ := wrapper.Map()["function"].(ordered.Object)
 
 			// On error, the arguments stay unchanged, and the chat template rejects them later.
-			values := map[string]any{"value": templateValue(function.Map()["arguments"])}
-			if text, err := toJSON.Render(values); err == nil {
+			if text, err := JSONText(function.Map()["arguments"]); err == nil {
 				calls[j] = withField(wrapper, "function", withField(function, "arguments", text))
 			}
 		}

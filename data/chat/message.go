@@ -106,6 +106,9 @@ func WithSystem(system string, conversation []Message) []Message {
 // CallsField is the field of a message with its tool calls, as OpenAI and transformers name it.
 const CallsField = "tool_calls"
 
+// ReasoningFields are the fields of a message in which templates look for its reasoning.
+var ReasoningFields = []string{"reasoning_content", "reasoning", "thinking"}
+
 // Conversation is what a template renders.
 type Conversation struct {
 	Messages []Message

@@ -124,7 +124,7 @@ func (c *Template) complete(x Conversation) Conversation {
 }
 
 // mergeSystem moves the system message into the first user message, for templates that reject the system role, such
-// as Gemma's. The NoLoss ranges of both messages are preserved.
+// as Gemma's. What is trained of each message stays the same.
 func (c *Template) mergeSystem(messages []Message) []Message {
 	if !c.refusesSystem || len(messages) < 2 || messages[0].Role != "system" || messages[1].Role != "user" {
 		return messages
@@ -134,6 +134,15 @@ func (c *Template) mergeSystem(messages []Message) []Message {
 	system := messages[0]
 	user := messages[1]
 	prefix := system.Content + "\n\n"
+
+	isTrained := func(m Message) bool { return m.HasLoss() || (c.TrainOnInputs && m.Loss != LossOff) }
+	switch {
+	case isTrained(user) && !isTrained(system):
+		system.NoLoss = []TextRange{{From: 0, To: len(prefix)}}
+	case isTrained(system) && !isTrained(user):
+		merged[0].Loss = system.Loss
+		user.NoLoss = []TextRange{{From: 0, To: len(user.Content)}}
+	}
 
 	merged[0].Content = prefix + user.Content
 	merged[0].NoLoss = slices.Clone(system.NoLoss)

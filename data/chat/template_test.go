@@ -363,7 +363,7 @@ func TestTemplateWithoutSystem(t *testing.T) {
 	for _, part := range merged.NoLoss {
 		excluded = append(excluded, merged.Content[part.From:part.To])
 	}
-	if want := []string{" T", " secret"}; !slices.Equal(excluded, want) {
+	if want := []string{"S T\n\n", " secret"}; !slices.Equal(excluded, want) {
 		t.Errorf("the parts without a loss are %q, want %q", excluded, want)
 	}
 }

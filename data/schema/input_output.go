@@ -20,6 +20,9 @@ var (
 	outputKeys      = []string{keyCompletion, keyOutput, keyLabel, keyPositive, keyTarget, keyChosen, keyRejected}
 )
 
+// answerKeys are the outputKeys of the texts that a model generates.
+var answerKeys = []string{keyCompletion, keyOutput, keyTarget, keyChosen, keyRejected}
+
 // keyAmong returns the first of keys that the type uses, or "".
 func (t datasetType) keyAmong(keys []string) string {
 	if i := slices.IndexFunc(keys, t.uses); i >= 0 {
@@ -135,13 +138,28 @@ func (s Schema) Inputs() []string {
 			names = append(names, name)
 		}
 	}
+
+	if s.hasMessageLists {
+		names = append(names, chatFields...)
+	}
 	return append(names, fixedFields[s.typ]...)
+}
+
+// findMessageLists reports whether a type that reads either texts or messages, such as a preference, finds messages in the records.
+func (s Schema) findMessageLists(all []records.Record) bool {
+	if !slices.Contains([]string{TypePromptCompletion, TypePreference, TypePrompt}, s.typ) {
+		return false
+	}
+
+	name := cmp.Or(s.fields[keyPrompt], s.fields[keyRejected])
+	return slices.ContainsFunc(all, func(r records.Record) bool { return isMessageList(r.Fields[name]) })
 }
 
 // fixedFields lists, for each type, the optional record fields whose names a recipe cannot change.
 var fixedFields = map[string][]string{
 	TypeInstruction:    append([]string{"history"}, chatFields...),
 	TypeMessages:       chatFields,
+	TypePretokenized:   maskFields,
 	TypeShareGPT:       chatFields,
 	TypeChatPreference: append([]string{"history"}, chatFields...),
 	TypeChatPrompt:     append([]string{"history"}, chatFields...),

@@ -13,7 +13,7 @@ const fieldKwargs = "chat_template_kwargs"
 
 // kwargs returns the record's variables for the chat template, which may be stored as JSON text.
 func (p *rowParser) kwargs() job.Kwargs {
-	value := objectOf(p.withoutNulls(p.row.Fields[fieldKwargs]))
+	value := p.objectOf(fieldKwargs, p.withoutPadding(p.row.Fields[fieldKwargs], nil))
 	if isEmpty(value) {
 		return ""
 	}

@@ -24,8 +24,8 @@ func (p *rowParser) conversation(x *Example) {
 	p.finishConversation(x)
 }
 
-// promptAndCompletion parses two texts, or two lists of messages as in TRL. The messages of the prompt are never
-// trained on.
+// promptAndCompletion parses two texts, or two lists of messages as in TRL. The messages of the prompt are not
+// trained on, unless their flags say so.
 func (p *rowParser) promptAndCompletion(x *Example) {
 	prompt, promptIsList := p.value(keyPrompt).([]any)
 	completion, completionIsList := p.value(keyCompletion).([]any)
@@ -44,10 +44,9 @@ func (p *rowParser) promptAndCompletion(x *Example) {
 	}
 
 	x.Type = TypeMessages
+	p.inPrompt = true
 	x.Messages = p.messages(keyPrompt, prompt)
-	for i := range x.Messages {
-		x.Messages[i].Loss = chat.LossInput
-	}
+	p.inPrompt = false
 	x.Messages = append(x.Messages, p.messages(keyCompletion, completion)...)
 	p.finishConversation(x)
 }
@@ -131,18 +130,23 @@ func (p *rowParser) message(turn any) (chat.Message, error) {
 	if err := p.convertCalls(&m); err != nil {
 		return m, err
 	}
+	if err := p.joinReasoning(&m); err != nil {
+		return m, err
+	}
 
+	var parts []part
 	var err error
 	if job.IsCallRole(name) && len(m.Calls()) == 0 {
 		m, err = p.withCallsOfContent(m, fields)
 	} else {
-		m.Content, err = p.content(fields, role, len(m.Calls()) > 0)
+		parts, err = p.content(fields, role, len(m.Calls()) > 0)
+		m.Content = joinParts(parts)
 	}
 	if err != nil {
 		return m, err
 	}
 
-	err = p.markLoss(&m, fields)
+	err = p.markLoss(&m, object, parts)
 	return m, err
 }
 
@@ -177,56 +181,6 @@ func isEmpty(value any) bool {
 		return len(v) == 0
 	}
 	return false
-}
-
-// content returns a message's text: a string, null, or a list of text parts. A tool call may have no text, but a user's
-// content must not be null.
-func (p *rowParser) content(fields map[string]any, role string, isCall bool) (string, error) {
-	name := p.messageField(keyContent)
-	value, ok := records.LookUp(fields, name)
-
-	switch v := value.(type) {
-	case string:
-		return v, nil
-	case nil:
-		if !ok && !isCall {
-			return "", fmt.Errorf("no field %q; the fields are %s", name, listFields(fields, name))
-		}
-		if role == "user" {
-			return "", fmt.Errorf("field %q is null, expected the user's text", name)
-		}
-		return "", nil
-	case []any:
-		return joinParts(name, v)
-	}
-
-	return "", fmt.Errorf("field %q is %s, expected a string or a list of parts", name, records.Describe(value))
-}
-
-// joinParts joins the parts of a message's content, which must all be text.
-func joinParts(name string, parts []any) (string, error) {
-	var b strings.Builder
-	for i, p := range parts {
-		if text, ok := p.(string); ok {
-			b.WriteString(text)
-			continue
-		}
-
-		object, _ := p.(ordered.Object)
-		part := object.Map()
-		if part["type"] != "text" {
-			return "", fmt.Errorf("field %q, part %d is of type %s, expected text", name, i+1, quoteValue(part["type"]))
-		}
-
-		text, isString := part["text"].(string)
-		if !isString {
-			return "", fmt.Errorf(`field %q, part %d has no text (its fields are %s); expected {"type": "text", "text": "…"}`,
-				name, i+1, listFields(part, "text"))
-		}
-		b.WriteString(text)
-	}
-
-	return b.String(), nil
 }
 
 // ParseConversation parses a JSON object with messages and tools like a training example, but does not require an

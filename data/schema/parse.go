@@ -24,6 +24,10 @@ type rowParser struct {
 	err error
 
 	references []string // see Example.References
+
+	inPrompt   bool           // the messages that are being parsed belong to a prompt
+	isPadded   bool           // any null in the record may be padding; see hasNullProperty
+	parameters map[string]any // see parametersOf
 }
 
 // fail records an error, unless there is one already.
@@ -105,6 +109,10 @@ func (p *rowParser) textOrEmpty(key string) string {
 		return text
 	}
 
+	if _, isObject := value.(ordered.Object); isObject && slices.Contains(answerKeys, key) {
+		return p.jsonText(p.fields[key], value)
+	}
+
 	// An output may also be a number, a boolean, or a list with at most one item.
 	text := ""
 	isValid := false
@@ -113,13 +121,9 @@ func (p *rowParser) textOrEmpty(key string) string {
 	}
 
 	items, _ := value.([]any)
-	_, isObject := value.(ordered.Object)
 	switch {
 	case !isValid && len(items) > 0 && records.Text(items[0]) != "" && !slices.Contains(outputKeys, key):
 		p.fail("field %q is %s, expected a string: to join its items, set template: \"{%[1]s}\"", p.fields[key], records.Describe(value))
-	case isObject && slices.Contains(outputKeys, key):
-		p.fail("field %q is %s, expected a string: to teach the model to answer with JSON, store the JSON text, as json.dumps writes it",
-			p.fields[key], records.Describe(value))
 	case !isValid:
 		p.fail("field %q is %s, expected a string", p.fields[key], records.Describe(value))
 	case len(items) > 1:

@@ -67,6 +67,9 @@ func (p *rowParser) preference(x *Example) {
 			cmp.Or(p.fields[keyChosen], p.fields[keyPrompt]), p.Rejected())
 	}
 
+	p.checkWholeAnswer(better, cmp.Or(p.fields[keyChosen], p.fields[keyPrompt]))
+	p.checkWholeAnswer(worse, p.Rejected())
+
 	// Some datasets repeat the prompt's messages at the start of both answers. Remove them from the prompt in that
 	// case, so that they appear only once.
 	isRepeated := func(m chat.Message) bool { return hasMessage(shared, m) }
@@ -91,6 +94,14 @@ func (p *rowParser) preference(x *Example) {
 
 	x.Rejected = &worse
 	*x = x.WithAnswer(better)
+}
+
+// checkWholeAnswer fails unless all of an answer, which is from the named field, has a loss.
+func (p *rowParser) checkWholeAnswer(answer chat.Message, name string) {
+	if !answer.HasLoss() || answer.NoLoss != nil {
+		p.fail(`field %q: a field such as "train" or "weight" excludes the answer or a part of it from the loss; `+
+			"expected whole answers to compare", name)
+	}
 }
 
 func hasMessage(all []chat.Message, wanted chat.Message) bool {

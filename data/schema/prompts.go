@@ -70,13 +70,6 @@ func isInstructionType(typ string) bool { return typ == TypeAlpaca || typ == Typ
 func (p *rowParser) prompt(x *Example, asChat bool) {
 	x.Messages = p.turns(keyPrompt)
 	x.Tools = p.tools()
-
-	// In OpenAI's format, the tools are inside the object that holds the prompt.
-	if object, ok := p.value(keyPrompt).(ordered.Object); ok && x.Tools == nil {
-		inner := rowParser{row: records.Record{Fields: object.Map(), AllFields: p.row.AllFields}}
-		x.Tools = inner.tools()
-		p.err = cmp.Or(p.err, inner.err)
-	}
 	if x.Messages != nil {
 		return
 	}
@@ -112,6 +105,12 @@ func (p *rowParser) turns(key string) []chat.Message {
 	hasRoleAndContent := fields["role"] != nil && fields["content"] != nil
 	if isText(value) && !isShareGPT && !hasRoleAndContent {
 		return nil // The value is a plain text that happens to be JSON.
+	}
+
+	_, isObject := value.(ordered.Object)
+	mayBeMessage := fields["role"] != nil || fields["content"] != nil || isShareGPT
+	if isObject && key != keyPrompt && !mayBeMessage {
+		return nil // The answer is data.
 	}
 
 	// Parse with a copy of p, so that ShareGPT's field names apply only to these messages.

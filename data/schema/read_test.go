@@ -272,8 +272,8 @@ func TestBadRows(t *testing.T) {
 		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user"}`), `message 1: no field "content"; the fields are "role"`},
 		{"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user","content":null}`), `"content" is null, expected the user's text`},
 		{
-			"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user","content":{}}`),
-			`field "content" is an object, expected a string or a list of parts`,
+			"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user","content":7}`),
+			`field "content" is the number 7, expected a string or a list of parts`,
 		},
 		{
 			"", chat(`{"role":"user","content":"x"}`), chat(`{"role":"user","content":[{"type":"image_url"}]}`),

@@ -56,6 +56,7 @@ type Example struct {
 	// TokenIDs are the tokens of an example of type pretokenized. TokenLabels has the token to predict at each position, not
 	// shifted, or -100 for no loss. It is nil if all tokens have a loss.
 	TokenIDs, TokenLabels []int32
+	HasAttentionMask      bool // the record has said which tokens are padding, and these are removed
 
 	// Positives and Negatives are the documents for the query in Text, for retrieval. If an embedding model trains
 	// on classes, the positive is another text of the same class.
@@ -133,7 +134,8 @@ type Schema struct {
 	separator Separator  // multi_label: the separator between the labels in a cell
 	negatives []string   // retrieval: the fields that hold negative documents
 
-	classes []string // see WithClasses
+	classes         []string // see WithClasses
+	hasMessageLists bool     // see findMessageLists
 
 	// Graders score the model's answers in a dataset of type prompt. Each record must have the columns that they
 	// read, and the parser copies these columns to Example.GraderColumns.
@@ -217,6 +219,7 @@ func (t datasetType) schema(d job.Dataset, all []records.Record) (s Schema, err 
 		s.flags = findFlags(s.fields[keyLabel], all)
 		s.separator = findSeparator(s.fields[keyLabel], all)
 	}
+	s.hasMessageLists = s.findMessageLists(all)
 	s.negatives = numberedFields(s.fields[keyNegative], all)
 
 	if s.ownRoles, err = s.rolesByName(d); err != nil {
@@ -254,7 +257,7 @@ func (s Schema) Dataset(d job.Dataset) job.Dataset {
 func (s Schema) Example(r records.Record) (Example, error) {
 	x := Example{Type: s.typ, From: r.From, Continued: r.Continued, Record: r}
 	p := rowParser{Schema: s, row: r}
-	p.row.AllFields = r.AllFields || hasNullProperty(r.Fields[fieldTools])
+	p.isPadded = r.AllFields || hasNullProperty(r.Fields[fieldTools])
 	p.references = p.findReferences()
 	x.References = p.references
 

@@ -27,15 +27,14 @@ func rowsFrom(t testing.TB, objects ...string) []records.Record {
 
 // In a Parquet file all objects of a column have the same fields, null if they lack them.
 func TestToolsInParquet(t *testing.T) {
-	object := func(city any) ordered.Object {
-		return ordered.Object{
-			{Key: "name", Value: "now"}, {Key: "arguments", Value: ordered.Object{{Key: "city", Value: city}, {Key: "zone", Value: nil}}},
-		}
+	object := func(padding bool) ordered.Object {
+		arguments := ordered.Object{{Key: "city", Value: "Rome"}, {Key: "zone", MayBePadding: padding}}
+		return ordered.Object{{Key: "name", Value: "now"}, {Key: "arguments", Value: arguments}}
 	}
 
 	for _, allFields := range []bool{true, false} {
-		p := rowParser{row: records.Record{AllFields: allFields}}
-		call := ordered.Object{{Key: "function", Value: object("Rome")}}
+		p := rowParser{}
+		call := ordered.Object{{Key: "function", Value: object(allFields)}}
 		m := chat.Message{Fields: ordered.Object{{Key: chat.CallsField, Value: []any{call}}}}
 		if err := p.convertCalls(&m); err != nil {
 			t.Fatal(err)

@@ -25,24 +25,54 @@ var toolFields = []string{fieldTools, fieldFunctions}
 
 // tools returns the record's tool definitions, for the chat template. They may be stored as JSON text.
 func (p *rowParser) tools() []any {
-	for _, name := range toolFields {
-		value := p.row.Fields[name]
-		if isEmpty(value) {
-			continue
-		}
+	// In OpenAI's format for preferences, the tools are inside the object that holds the prompt.
+	prompt, _ := records.LookUp(p.row.Fields, p.fields[keyPrompt])
+	inner, _ := prompt.(ordered.Object)
 
-		list, ok := records.ListOf(value)
-		if !ok {
-			p.fail("field %q is %s, expected a list of tools", name, records.Describe(value))
+	for _, fields := range []map[string]any{p.row.Fields, inner.Map()} {
+		for _, name := range toolFields {
+			if value := fields[name]; !isEmpty(value) {
+				return p.toolList(name, value)
+			}
 		}
-
-		list = slices.Clone(list) // Do not modify the record's list, which may be parsed again.
-		for i, tool := range list {
-			list[i] = asTool(p.withoutNulls(objectOf(tool)))
-		}
-		return list
 	}
 	return nil
+}
+
+// toolList parses the tool definitions in the named field.
+func (p *rowParser) toolList(name string, value any) []any {
+	list, ok := records.ListOf(value)
+	if !ok {
+		p.fail("field %q is %s, expected a list of tools", name, records.Describe(value))
+	}
+
+	tools := make([]any, len(list))
+	for i, tool := range list {
+		tool = asTool(p.objectOf(name, p.withoutPadding(tool, nil)))
+		tools[i] = replaceValue(tool, "function", func(function any) any {
+			return replaceValue(p.objectOf("function", function), "parameters", p.parseParameters)
+		})
+	}
+	return tools
+}
+
+// parseParameters parses a tool's parameters if they are JSON text, which a chat template would quote, or find no properties in.
+func (p *rowParser) parseParameters(value any) any {
+	text, isText := value.(string)
+	if !isText {
+		return value
+	}
+	if strings.TrimSpace(text) == "" {
+		return ordered.Object{}
+	}
+
+	parameters, err := records.ParseJSON([]byte(text))
+	if err != nil {
+		p.fail(`field "parameters" of a tool is %s, expected an object or its JSON text: %w`, quoteValue(text), err)
+	} else if _, isTextAgain := parameters.(string); isTextAgain {
+		p.fail(`field "parameters" of a tool is encoded twice, expected an object or its JSON text`)
+	}
+	return parameters
 }
 
 // asTool wraps a function definition or call, {"name": ...}, in the object that chat templates expect:
@@ -72,26 +102,31 @@ func asTool(value any) any {
 
 // asCall normalizes a tool call: it wraps the call with asTool, and parses arguments that are JSON text.
 func (p *rowParser) asCall(value any) any {
-	call := asTool(p.withoutNulls(objectOf(value)))
-	call = replaceValue(call, "function", parseArguments)
-	p.checkIntegers(call)
+	call := asTool(p.objectOf(chat.CallsField, p.callWithoutPadding(value)))
+	call = replaceValue(call, "function", p.parseArguments)
+
+	p.checkIntegers("a tool call", call)
+	if err := checkCallMarks(call); err != nil {
+		p.fail("%w", err)
+	}
 	return call
 }
 
 // checkIntegers records an error if the value contains an integer beyond 64 bits, which a chat template would round.
-func (p *rowParser) checkIntegers(value any) {
+// what names the value.
+func (p *rowParser) checkIntegers(what string, value any) {
 	switch v := value.(type) {
 	case json.Number:
 		if _, err := v.Int64(); err != nil && !strings.ContainsAny(string(v), ".eE") {
-			p.fail("a tool call has the integer %.40s, which does not fit into 64 bits; write it as a string", v)
+			p.fail("%s has the integer %.40s, which does not fit into 64 bits; write it as a string", what, v)
 		}
 	case ordered.Object:
 		for _, f := range v {
-			p.checkIntegers(f.Value)
+			p.checkIntegers(what, f.Value)
 		}
 	case []any:
 		for _, element := range v {
-			p.checkIntegers(element)
+			p.checkIntegers(what, element)
 		}
 	}
 }
@@ -202,6 +237,8 @@ func (p *rowParser) convertCalls(m *chat.Message) error {
 			if !ok {
 				return fmt.Errorf("field %q is %s, expected a list of calls", f.Key, records.Describe(f.Value))
 			}
+
+			calls = slices.Clone(calls) // Do not modify the record's list, which may be parsed again.
 			for j, call := range calls {
 				calls[j] = p.asCall(call)
 			}
@@ -211,17 +248,19 @@ func (p *rowParser) convertCalls(m *chat.Message) error {
 	return nil
 }
 
-// parseArguments normalizes a function call so that it has the key "arguments", and parses them if they are JSON
-// text. Llama 3 names that key "parameters", LangChain "args" and Anthropic "input".
-func parseArguments(function any) any {
-	object, ok := function.(ordered.Object)
+// argumentKeys are the names of a call's arguments in the formats of OpenAI, Llama 3, LangChain and Anthropic.
+var argumentKeys = []string{"arguments", "parameters", "args", "input"}
+
+// parseArguments normalizes a function call so that it has the key "arguments", and parses them if they are JSON text.
+func (p *rowParser) parseArguments(function any) any {
+	object, ok := p.objectOf("function", function).(ordered.Object)
 	if !ok {
 		return function
 	}
 
-	for _, key := range []string{"arguments", "parameters", "args", "input"} {
+	for _, key := range argumentKeys {
 		if i := slices.IndexFunc(object, func(f ordered.Field) bool { return f.Key == key }); i >= 0 {
-			arguments := objectOf(object[i].Value)
+			arguments := p.objectOf(key, object[i].Value)
 			if arguments == nil || arguments == "" {
 				arguments = ordered.Object{}
 			}
@@ -234,60 +273,22 @@ func parseArguments(function any) any {
 	return append(object, ordered.Field{Key: "arguments", Value: ordered.Object{}})
 }
 
-// objectOf parses a string that contains a JSON object. It returns other values unchanged.
-func objectOf(value any) any {
+// objectOf parses a string that contains a JSON object, and returns other values unchanged. name is the field that holds the value.
+func (p *rowParser) objectOf(name string, value any) any {
 	text, _ := value.(string)
 	if !strings.HasPrefix(strings.TrimSpace(text), "{") {
 		return value
 	}
-	if _, err := records.ParseJSON([]byte(text)); err != nil {
-		return value
-	}
-	return ordered.Parse([]byte(text))
-}
 
-// withoutNulls undoes the padding of Parquet and Arrow, which give each object a null for every key that only other
-// objects of its column have. The chat template would print those nulls. It removes null fields at any depth, but
-// only if the record is marked as padded (AllFields).
-func (p *rowParser) withoutNulls(value any) any {
-	if !p.row.AllFields {
-		return value
+	object, err := records.ParseJSON([]byte(text))
+	if err == nil {
+		return object
 	}
 
-	switch v := value.(type) {
-	case ordered.Object:
-		kept := ordered.Object{}
-		for _, f := range v {
-			if f.Value != nil {
-				kept = append(kept, ordered.Field{Key: f.Key, Value: p.withoutNulls(f.Value)})
-			}
-		}
-		return kept
-	case []any:
-		for i := range v {
-			v[i] = p.withoutNulls(v[i])
-		}
+	if json.Valid([]byte(text)) {
+		p.fail("field %q: %w", name, err)
 	}
 	return value
-}
-
-// hasNullProperty reports whether a tool definition contains a null parameter, as in "properties": {"city": null}.
-// That is invalid JSON Schema, so the author will not have written it. It shows that the record has passed through
-// Arrow and been padded with nulls, even if its file is now JSON.
-func hasNullProperty(value any) bool {
-	if list, ok := value.([]any); ok {
-		return slices.ContainsFunc(list, hasNullProperty)
-	}
-
-	isNull := func(f ordered.Field) bool { return f.Value == nil }
-	object, _ := value.(ordered.Object)
-
-	return slices.ContainsFunc(object, func(f ordered.Field) bool {
-		if properties, ok := f.Value.(ordered.Object); ok && f.Key == "properties" {
-			return slices.ContainsFunc(properties, isNull)
-		}
-		return hasNullProperty(f.Value)
-	})
 }
 
 // replaceValue sets object[key] to f(object[key]) in place, and returns the object. It ignores other kinds of values.
