@@ -144,7 +144,7 @@ func (r *columnarReader) next() (Record, error) {
 		return Record{}, nil
 	}
 
-	record := Record{Columns: r.columns, From: r.position(), AllFields: true}
+	record := Record{Columns: r.columns, From: r.position()}
 	if r.row.err != nil {
 		return record, &Error{From: record.From, Err: r.row.err}
 	}

@@ -102,13 +102,13 @@ func (p *rowParser) parametersOf(name string) any {
 
 // hasNullProperty reports whether a tool definition contains a null parameter, as in "properties": {"city": null}.
 // That is invalid JSON Schema, so the author will not have written it. It shows that the record has passed through
-// Arrow and been padded with nulls, even if its file is now JSON.
+// Arrow and been padded with nulls, even if its file is now JSON. Parquet and Arrow themselves mark each such null.
 func hasNullProperty(value any) bool {
 	if list, ok := value.([]any); ok {
 		return slices.ContainsFunc(list, hasNullProperty)
 	}
 
-	isNull := func(f ordered.Field) bool { return f.Value == nil }
+	isNull := func(f ordered.Field) bool { return f.Value == nil && !f.MayBePadding }
 	object, _ := value.(ordered.Object)
 
 	return slices.ContainsFunc(object, func(f ordered.Field) bool {

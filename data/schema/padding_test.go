@@ -66,6 +66,21 @@ func TestANullArgumentStaysUnlessItMayBePadding(t *testing.T) {
 	}
 }
 
+// Parquet may have the tools in padded structs, and the messages in its JSON type.
+func TestPaddedToolsLeaveTheNullsOfJSONAlone(t *testing.T) {
+	rows := rowsFrom(t, `{"tools": [{"name": "f", "parameters": {"properties": {"a": {}, "b": null}}}],
+		"messages": [{"role": "assistant", "tool_calls": [{"name": "f", "arguments": {"a": null}}], "content": ""}]}`)
+	asStructs(rows[0].Fields["tools"])
+
+	s, err := New(job.Dataset{Type: TypeMessages}, rows)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if x, err := s.Example(rows[0]); err != nil || x.Messages[0].Text() != `f({"a":null})` {
+		t.Errorf("%+v, %v; want the null argument", x.Messages, err)
+	}
+}
+
 func TestPaddingIsNoVariableOfTheTemplate(t *testing.T) {
 	const record = `{"messages": [{"role": "assistant", "content": "a"}], "chat_template_kwargs": {"tone": null, "mood": "calm"}}`
 

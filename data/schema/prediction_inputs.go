@@ -113,7 +113,7 @@ func NewInputParser(rows []records.Record, d job.Dataset) (*InputParser, error) 
 // Input returns the input of a record. If the record has no usable text, the input's Problem says why.
 func (p *InputParser) Input(r records.Record) Input {
 	in := Input{Record: r}
-	row := rowParser{Schema: p.schema, row: r, isPadded: r.AllFields || hasNullProperty(r.Fields[fieldTools])}
+	row := rowParser{Schema: p.schema, row: r, isPadded: hasNullProperty(r.Fields[fieldTools])}
 
 	items, isList := row.list(keyText)
 	switch {

@@ -257,7 +257,7 @@ func (s Schema) Dataset(d job.Dataset) job.Dataset {
 func (s Schema) Example(r records.Record) (Example, error) {
 	x := Example{Type: s.typ, From: r.From, Continued: r.Continued, Record: r}
 	p := rowParser{Schema: s, row: r}
-	p.isPadded = r.AllFields || hasNullProperty(r.Fields[fieldTools])
+	p.isPadded = hasNullProperty(r.Fields[fieldTools])
 	p.references = p.findReferences()
 	x.References = p.references
 
