@@ -110,14 +110,17 @@ func csvRows(f *File, text text, delimiter, quote string) (rowSource, error) {
 		return nil, fmt.Errorf("%s: delimiter %q: expected neither a quote nor a line break", f.Name, delimiter)
 	}
 
-	if quote == "" {
-		quote = detectQuote(text, delimiter)
-		if quote != doubleQuote {
-			f.note("the quotes around cells are %s (quotechar sets another character, or none)", quote)
-		}
+	isDetected := quote == ""
+	quote = cmp.Or(quote, doubleQuote)
+	bareQuotes, err := checkQuotes(text, delimiter, quote)
+
+	// Detection reads the whole file, which would delay the refusal of a huge one.
+	isRefused := errors.Is(err, errLimit) && textOf(text.start()).countCellsStartingWith(singleQuote, delimiter) == 0
+	if isDetected && !isRefused && detectQuote(text, delimiter) == singleQuote {
+		f.note("the quotes around cells are %s (quotechar sets another character, or none)", singleQuote)
+		return quotedRows(text, delimiter, singleQuote), nil
 	}
 
-	bareQuotes, err := checkQuotes(text, delimiter, quote)
 	if err != nil {
 		err = fmt.Errorf("%s:%w", f.Name, err)
 		if _, isQuote := errors.AsType[*quoteError](err); isQuote && fitOf(splitRows(text, delimiter)) == 1 {

@@ -4,6 +4,8 @@ import (
 	"encoding/csv"
 	"errors"
 	"fmt"
+	"io"
+	"slices"
 	"strings"
 	"testing"
 
@@ -69,6 +71,26 @@ func TestLimitsOfATable(t *testing.T) {
 			t.Errorf("%.20q: %d records, errors %.200v; want %d", tt.text, len(got), errs, tt.records)
 		}
 	}
+}
+
+func TestLinesOfAnyLength(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		var want []string
+		sizes := rapid.SampledFrom([]int{0, 1, 4094, 4095, 4096, bufferSize - 1, bufferSize, 3 * bufferSize})
+		for i, size := range rapid.SliceOfN(sizes, 1, 6).Draw(t, "sizes") {
+			want = append(want, strings.Repeat(fmt.Sprint(i), size)+"\n")
+		}
+		want = append(want, strings.Repeat("x", 1+sizes.Draw(t, "last")))
+
+		ending := rapid.SampledFrom([]string{"\n", "\r\n", "\r"}).Draw(t, "ending")
+		content := strings.ReplaceAll(strings.Join(want, ""), "\n", ending)
+
+		f := &File{}
+		text := textOfFile(f, io.NewSectionReader(strings.NewReader(content), 0, int64(len(content))))
+		if got := slices.Collect(text.lines); !slices.Equal(got, want) || f.readErr != nil {
+			t.Fatalf("%d lines from %d, error %v", len(got), len(want), f.readErr)
+		}
+	})
 }
 
 func TestWidestTable(t *testing.T) {

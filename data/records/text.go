@@ -2,6 +2,8 @@ package records
 
 import (
 	"bufio"
+	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -35,13 +37,9 @@ func textOf(s string) text {
 // textOfFile returns the text of UTF-8 content, with \n at the end of its lines. An error, such as a line that is too long, ends
 // this pass and all later ones, and is stored in f.readErr.
 func textOfFile(f *File, content *io.SectionReader) text {
-	newReader := func() *bufio.Reader {
-		return bufio.NewReaderSize(io.NewSectionReader(content, 0, content.Size()), bufferSize)
-	}
-
 	// JSON may have longer lines, and never starts a pass.
 	findEnding := sync.OnceValue(func() byte {
-		ending, err := lineEndingOf(f.Name, newReader)
+		ending, err := lineEndingOf(f.Name, content)
 		if err != nil {
 			f.readErr = err
 		}
@@ -50,18 +48,17 @@ func textOfFile(f *File, content *io.SectionReader) text {
 
 	return func() lineCursor {
 		ending := findEnding()
-		r := newReader()
+		blocks := lineBlocks{content: content, ending: ending, r: newPass(content)}
+		rest := ""
 
 		return func() string {
-			if f.readErr != nil {
-				return ""
+			if rest == "" && f.readErr == nil {
+				rest, f.readErr = blocks.next()
 			}
 
-			line, err := r.ReadString(ending)
-			if notEOF(err) != nil {
-				f.readErr = err
-				return ""
-			}
+			end := cmp.Or(strings.IndexByte(rest, ending)+1, len(rest))
+			line := rest[:end]
+			rest = rest[end:]
 
 			// Python's csv module writes \r\r\n on Windows, unless it is told not to.
 			if strings.HasSuffix(line, "\r\n") || (ending == '\r' && strings.HasSuffix(line, "\r")) {
@@ -72,32 +69,87 @@ func textOfFile(f *File, content *io.SectionReader) text {
 	}
 }
 
+func newPass(content *io.SectionReader) *bufio.Reader {
+	return bufio.NewReaderSize(io.NewSectionReader(content, 0, content.Size()), bufferSize)
+}
+
+// lineBlocks reads whole lines, with one allocation for several short ones, or for a long one.
+type lineBlocks struct {
+	content *io.SectionReader
+	ending  byte
+	r       *bufio.Reader
+	offset  int64 // the position of r in content
+}
+
+// next returns the next lines, or "" after the last.
+func (b *lineBlocks) next() (string, error) {
+	const blockSize = 4 << 10 // A cell that is kept keeps its whole block in memory.
+
+	block, err := b.r.Peek(blockSize)
+	if notEOF(err) != nil {
+		return "", err
+	}
+	if size := bytes.LastIndexByte(block, b.ending) + 1; size > 0 {
+		lines := string(block[:size])
+		_, _ = b.r.Discard(size) // The bytes are buffered, so this cannot fail.
+		b.offset += int64(size)
+		return lines, nil
+	}
+
+	start := b.offset
+	part, err := b.r.ReadSlice(b.ending)
+	b.offset += int64(len(part))
+	if err != bufio.ErrBufferFull {
+		return string(part), notEOF(err)
+	}
+
+	// Find the size first. Collecting the parts would take twice the memory.
+	for err == bufio.ErrBufferFull {
+		part, err = b.r.ReadSlice(b.ending)
+		b.offset += int64(len(part))
+	}
+	if notEOF(err) != nil {
+		return "", err
+	}
+
+	var line strings.Builder
+	line.Grow(int(b.offset - start))
+	_, err = io.Copy(&line, io.NewSectionReader(b.content, start, b.offset-start))
+	return line.String(), err
+}
+
 // lineEndingOf returns the last byte of a text's lines: \n, or \r if the text has no \n, as in Excel's "CSV (Macintosh)". It is an
 // error if a line is too long.
-func lineEndingOf(file string, newReader func() *bufio.Reader) (byte, error) {
-	endings, err := countEndings(file, newReader(), '\n')
+func lineEndingOf(file string, content *io.SectionReader) (byte, error) {
+	endings, err := countEndings(file, newPass(content), '\n')
 	if endings > 0 {
 		return '\n', err
 	}
 
-	_, err = countEndings(file, newReader(), '\r')
+	_, err = countEndings(file, newPass(content), '\r')
 	return '\r', err
 }
 
 // countEndings counts the lines that end with a byte, without keeping any. It stops at one that is too long.
-func countEndings(file string, r *bufio.Reader, ending byte) (n int, _ error) {
-	size := 0
+func countEndings(file string, r io.Reader, ending byte) (n int, _ error) {
+	buffer := make([]byte, bufferSize)
+	size := 0 // of the current line
+
 	for {
-		part, err := r.ReadSlice(ending)
-		size += len(part)
-		if size > maxRecord+len("\r\n") {
+		read, err := r.Read(buffer)
+		block := buffer[:read]
+
+		endOfLine, _, hasEnding := bytes.Cut(block, []byte{ending})
+		size += len(endOfLine)
+		if size > maxRecord+len("\r") {
 			return n, fmt.Errorf("%s:%d: %w", file, n+1, tooLong("line"))
 		}
 
-		if err == nil {
-			n++
-			size = 0
-		} else if err != bufio.ErrBufferFull {
+		if hasEnding {
+			n += bytes.Count(block, []byte{ending})
+			size = len(block) - 1 - bytes.LastIndexByte(block, ending)
+		}
+		if err != nil {
 			return n, notEOF(err)
 		}
 	}

@@ -171,7 +171,7 @@ func publishedFiles() []publishedFile {
 			}) + "}",
 		},
 		{
-			name: "Financial PhraseBank", path: "Sentences.txt", base: "chat", reads: "120 classification text -> label",
+			name: "Financial PhraseBank", path: "Sentences.txt", base: "chat", asks: []string{"120 classification text -> label"},
 			text: repeated("{S} , said the caf\xe9 {.|, too .}@{neutral|positive|negative}\r"),
 		},
 		{
