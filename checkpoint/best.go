@@ -27,6 +27,33 @@ func (b BestSoFar) After(e Eval) BestSoFar {
 	return BestSoFar{Step: e.Step, Best: e}
 }
 
+// NextBefore returns the step of the evaluation that follows those in b. ok is false if b is empty, or if there is none before the
+// given step.
+func (b BestSoFar) NextBefore(step uint64, spec job.Spec) (next uint64, ok bool) {
+	if b.Step == 0 || spec.EvalSteps <= 0 {
+		return 0, false
+	}
+
+	// A fork's parent may have evaluated other steps.
+	interval := uint64(spec.EvalSteps)
+	next = (max(b.Step, spec.Fork.Step)/interval + 1) * interval
+	return next, next < step
+}
+
+// Needs reports whether the job needs the checkpoint of the evaluation e, because that is a new best, or stops the job early. b need not
+// have the evaluations since the best one. If it lacks that one too, Needs may ask for a checkpoint too many, but never for one too few.
+func (b BestSoFar) Needs(e Eval, spec job.Spec) bool {
+	if e.Step > b.Step {
+		if next, ok := b.NextBefore(e.Step, spec); ok {
+			b.Since += int(e.Step-1-next)/spec.EvalSteps + 1
+		}
+		b = b.After(e)
+	}
+
+	stopsEarly := b.Step == e.Step && spec.StopsEarly(b.Since)
+	return b.Best.Step == e.Step || stopsEarly
+}
+
 // better reports whether e has a lower loss than other. All evaluations of a job use the same examples, so their
 // summed losses can be compared. The evaluation with fewer non-finite losses is always the better one.
 func (e Eval) better(other Eval) bool {

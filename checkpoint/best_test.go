@@ -64,3 +64,28 @@ func TestTheBestIsExportedOnlyIfTheLastIsClearlyWorse(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyANewBestOrAnEarlyStopNeedsACheckpoint(t *testing.T) {
+	spec := job.Spec{EvalSteps: 10, EarlyStoppingPatience: 3}
+	best := BestSoFar{}.After(evalOf(20, 700, 0))
+
+	for _, tt := range []struct {
+		name  string
+		known BestSoFar
+		eval  Eval
+		want  bool
+	}{
+		{"the first evaluation", BestSoFar{}, evalOf(10, 900, 0), true},
+		{"a lower loss", best, evalOf(30, 699, 0), true},
+		{"an equal one", best, evalOf(30, 700, 0), false},
+		{"the second that is higher", best, evalOf(40, 800, 0), false},
+		{"the third, although the others are not recorded", best, evalOf(50, 800, 0), true},
+		{"the third, if one is recorded", best.After(evalOf(30, 800, 0)), evalOf(50, 800, 0), true},
+		{"the best one, repeated", best, evalOf(20, 700, 0), true},
+		{"an earlier one, repeated", best, evalOf(10, 900, 0), false},
+	} {
+		if got := tt.known.Needs(tt.eval, spec); got != tt.want {
+			t.Errorf("%s: needed: %t, want %t", tt.name, got, tt.want)
+		}
+	}
+}

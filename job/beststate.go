@@ -33,11 +33,14 @@ func (s Spec) IsJudgedByLoss() bool {
 
 // CountsForBest reports whether the state after a step is a candidate for the best checkpoint. The candidates
 // are the multiples of eval_steps, and the last step. steps is the job's total number of steps.
+//
+// If the job can be extended, its last step is only compared with the best one. It must not replace it, because a job that had the
+// larger max_steps from the start does not evaluate that step.
 func (s Spec) CountsForBest(step, steps uint64) bool {
-	if step < s.Fork.FirstCandidate {
+	if step < s.Fork.FirstCandidate || !s.TracksBest() {
 		return false
 	}
-	return s.TracksBest() && (step%uint64(s.EvalSteps) == 0 || step == steps)
+	return step%uint64(s.EvalSteps) == 0 || (step == steps && !s.CanContinue())
 }
 
 // ChoosesByScore reports whether the best checkpoint is chosen by a metric other than the loss. The nodes measure
@@ -65,8 +68,8 @@ func (s Saving) LastStep(steps uint64) uint64 {
 }
 
 // CanContinue reports whether a finished run can continue with a larger max_steps. This requires that the
-// learning rate schedule does not depend on max_steps, and that no best checkpoint is chosen at the end.
+// learning rate schedule does not depend on max_steps, and that load_best_model_at_end is off.
 func (s Spec) CanContinue() bool {
 	hasOpenEndedSchedule := s.LRScheduler == "constant" && s.WarmupRatio == 0
-	return s.MaxSteps > 0 && hasOpenEndedSchedule && !s.TracksBest() && !s.IsFitted()
+	return s.MaxSteps > 0 && hasOpenEndedSchedule && !s.LoadBestModelAtEnd && !s.IsFitted()
 }

@@ -374,12 +374,13 @@ type Evaluation struct {
 	// EarlyStoppingPatience ends the job after this many evaluations in a row without a lower validation loss. Requires
 	// `load_best_model_at_end`.
 	EarlyStoppingPatience int `json:"early_stopping_patience"`
-	// LoadBestModelAtEnd exports the checkpoint with the best `metric_for_best_model` instead of the last one. Each
-	// evaluation then saves a checkpoint. Requires `eval_steps`.
+	// LoadBestModelAtEnd exports the checkpoint with the best `metric_for_best_model` instead of the last one. An
+	// evaluation then saves a checkpoint if its loss is the lowest so far, and with another metric always. Requires `eval_steps`.
 	LoadBestModelAtEnd bool `json:"load_best_model_at_end"`
 	// MaxLossIncrease guards against overfitting when `load_best_model_at_end` is off. If the final validation loss exceeds
-	// the lowest by more than this amount, the checkpoint with the lowest loss is exported. For that, each evaluation saves
-	// a checkpoint. If `metric_for_best_model` is not the loss, only a non-finite loss triggers this. 0 turns it off.
+	// the lowest by more than this amount, the checkpoint with the lowest loss is exported. For that, an evaluation saves
+	// a checkpoint if its loss is the lowest so far. If `metric_for_best_model` is not the loss, only a non-finite loss triggers this.
+	// 0 turns it off.
 	MaxLossIncrease float64 `json:"max_loss_increase,omitempty"`
 	// MetricForBestModel is the [metric](../guides/challenges/small-datasets.md#choosing-a-metric) that selects the best
 	// checkpoint, the best method in `compare` and the best trial in `sweep`, such as macro_f1. Early stopping always uses

@@ -42,7 +42,6 @@ func TestAJobGivesTheAdapterOfTrain(t *testing.T) {
 	base := newBase(t)
 	s := start(t, base)
 
-	// With max_loss_increase, the checkpoint of an evaluated step is never skipped.
 	path := s.create("tiny", chats, `"suffix": "mine", "seed": 3, "metadata": {"team": "a"},
 		"carillon": {"chat_template": "chatml", "learning_rate": 0.05, "watch": "none",
 			"val_set_size": 4, "save_steps": 2, "eval_steps": 2, "max_loss_increase": 1000},

@@ -180,7 +180,6 @@ func TestOnlyTheLastQueriedCheckpointsStayOnTheDisk(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t))
 
-	// A checkpoint that may turn out to be the best one is never skipped.
 	path := s.create("tiny", answers, `"carillon": {"max_steps": 6, "save_steps": 1, "save_total_limit": 6, "watch": "none", `+
 		`"val_set_size": 0.2, "eval_steps": 1, "load_best_model_at_end": true}`)
 	s.until(path, "succeeded")

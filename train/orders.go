@@ -26,6 +26,8 @@ type Orders struct {
 	// Saved is the step of the newest committed checkpoint. A checkpoint of a step with an evaluation counts only
 	// once the result of that evaluation is recorded.
 	Saved uint64
+	// Best is the best of the evaluations that the coordinators have recorded.
+	Best checkpoint.BestSoFar
 	// Final is the job's last step, which early stopping lowers. Zero leaves it unchanged.
 	Final uint64
 	// Released means that the node has left the job, and may exit.

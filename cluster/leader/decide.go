@@ -97,7 +97,6 @@ var rules = []func(*view) decision{
 	failOnFullStore,
 	failOnMemberError,
 	endWhenComplete,
-	countEvaluation,
 	failAfterMaxWait,
 	stopAtTimeLimit,
 	stopWhenAllLeave,
@@ -192,31 +191,6 @@ func (v *view) lastStep() uint64 {
 		return best.Step
 	}
 	return v.spec.LastStep(v.job.Info.Steps)
-}
-
-// countEvaluation records a new evaluation in the ledger, which tracks the best checkpoint and early stopping.
-// Evaluations after an early stop are ignored.
-func countEvaluation(v *view) decision {
-	best := v.job.BestSoFar
-	if v.job.Incarnation == 0 || v.spec.StopsEarly(best.Since) {
-		return decision{}
-	}
-
-	for _, n := range v.nodes {
-		e := n.heartbeat.Eval
-		isNew := e != nil && e.Step > best.Step
-		if isNew && v.speaksForJob(n.heartbeat) && v.spec.CountsForBest(e.Step, v.job.Info.Steps) {
-			return decision{entry: &ledger.Entry{Eval: e}, reason: fmt.Sprintf("step %d was evaluated", e.Step)}
-		}
-	}
-	return decision{}
-}
-
-// canCommit reports whether HEAD may move to the checkpoint of an evaluated step. The manifest names the best
-// checkpoint so far, so an evaluation that could change it must be in the ledger first (see countEvaluation). The wait
-// is short even after an election, because each heartbeat repeats the node's last evaluation.
-func canCommit(j *ledger.Job, s job.Spec, step uint64) bool {
-	return !s.CountsForBest(step, j.Info.Steps) || j.BestSoFar.Step >= step
 }
 
 // awaitIntactCheckpoint holds back new rosters while the newest checkpoint is damaged, and the storeWorker is looking

@@ -473,21 +473,6 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 			"the validation loss has not improved since step 2",
 		},
 		{"which must be saved, and no later evaluation counts", []change{bestIsOld(2), saved(2), node("n1", evaluated(6))}, "", ""},
-		{"a new evaluation counts", []change{bestIsOld(1), node("n2", evaluated(6))}, "eval 6", "step 6 was evaluated"},
-		{
-			"also that of the last step", []change{bestIsOld(1), func(v *view) { v.job.Info.Steps = 7 }, node("n2", evaluated(7))},
-			"eval 7", "step 7 was evaluated",
-		},
-		{"that of a leaver, too", []change{bestIsOld(1), formerMember("n0"), node("n0", evaluated(6))}, "eval 6", "step 6 was evaluated"},
-		{"not that of a node that never trained", []change{bestIsOld(1), node("n3", stranger), node("n3", evaluated(6))}, "", ""},
-		{"an old one does not", []change{bestIsOld(1), node("n2", evaluated(4))}, "", ""},
-		{"nor one outside eval_steps", []change{bestIsOld(1), node("n2", evaluated(5))}, "", ""},
-		{"nor one before the store is claimed", []change{bestIsOld(1), notClaimed, node("n2", evaluated(6))}, "", ""},
-		{"nor any without load_best_model_at_end", []change{node("n2", evaluated(6))}, "", ""},
-		{
-			"an evaluation counts before the nodes leave", []change{bestIsOld(1), both(leaving), node("n2", evaluated(6))}, "eval 6",
-			"step 6 was evaluated",
-		},
 
 		{"the job stops if all members are leaving", []change{both(leaving)}, "stop", "every node is leaving"},
 		{"even if a spare is ready", []change{both(leaving), node("n3", nil)}, "stop", "every node is leaving"},
@@ -544,25 +529,6 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 				t.Errorf("got %q because %q, want %q because %q", got, d.reason, tt.entry, tt.reason)
 			}
 		})
-	}
-}
-
-// An evaluation that counts for the best state must reach the ledger before the checkpoint of its step.
-func TestCheckpointWaitsForItsEvaluation(t *testing.T) {
-	for _, tt := range []struct {
-		name    string
-		changes []change
-		step    uint64
-		want    bool
-	}{
-		{"no best state is wanted", nil, 6, true},
-		{"the step is not evaluated", []change{bestIsOld(1)}, 5, true},
-		{"its evaluation is in the ledger", []change{bestIsOld(1)}, 4, true},
-		{"its evaluation is not", []change{bestIsOld(1)}, 6, false},
-	} {
-		if v := newView(tt.changes...); canCommit(v.job, v.spec, tt.step) != tt.want {
-			t.Errorf("%s: the checkpoint may become the newest one: %v, want %v", tt.name, !tt.want, tt.want)
-		}
 	}
 }
 

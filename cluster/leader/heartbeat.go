@@ -182,6 +182,7 @@ func (l *Leader) fillOrders(v *view, s *jobState, hb wire.NodeHeartbeat, reply *
 	if v.isClaimed() {
 		reply.SavedStep = s.memory.settledStep()
 		reply.LastStep = v.lastStep()
+		reply.Best = j.BestSoFar
 	}
 
 	if !hb.Ready {

@@ -420,8 +420,6 @@ func (l *Leader) carryOut(ctx context.Context, s *jobState, d decision) {
 // followUp carries out the side effects that an entry has on this leader, once Raft has applied it.
 func (l *Leader) followUp(s *jobState, e *ledger.Entry) {
 	switch {
-	case e.Eval != nil:
-		wake(s.storeCh) // The step's checkpoint may have been waiting for its evaluation to be recorded.
 	case e.Strike != nil:
 		l.wakeFor(s)
 	case e.Drill != nil:

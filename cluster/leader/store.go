@@ -110,20 +110,23 @@ func (w storeWorker) sync(ctx context.Context) error {
 	// A checkpoint that cannot be committed must not block a newer one, so only the last commit's error is returned.
 	lastErr := w.commitNewest(ctx)
 	for {
-		next := w.completeCheckpoint()
+		next := w.nextEntry()
 		if next == nil || ctx.Err() != nil {
 			return lastErr
 		}
 
-		if !w.l.propose(ctx, w.jobState, ledger.Entry{Checkpoint: next}) {
+		if !w.l.propose(ctx, w.jobState, *next) {
 			return lastErr // The ledger has rejected the entry, or this coordinator is no longer the leader.
 		}
-		lastErr = w.commitNewest(ctx)
+		if next.Checkpoint != nil {
+			lastErr = w.commitNewest(ctx)
+		}
 	}
 }
 
-// completeCheckpoint returns the oldest checkpoint that is fully uploaded and may be added to the ledger now, or nil.
-func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
+// nextEntry returns the entry of the oldest checkpoint that is fully uploaded and may be added to the ledger now, or nil. The
+// entries of the evaluations up to its step come first, because its manifest names the best of them.
+func (w storeWorker) nextEntry() *ledger.Entry {
 	j := w.job()
 	w.l.mu.Lock()
 	defer w.l.mu.Unlock()
@@ -135,8 +138,7 @@ func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
 	v := w.l.view(time.Now(), w.jobState, j)
 	var oldest *ledger.Checkpoint
 	for _, p := range w.checkpoints {
-		isReady := p.isComplete() && v.isTestedOrExempt(p.step)
-		if !isReady || (p.evaluated && !canCommit(j, v.spec, p.step)) {
+		if !p.isComplete() || !v.isTestedOrExempt(p.step) {
 			continue
 		}
 
@@ -146,7 +148,14 @@ func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
 			oldest = next
 		}
 	}
-	return oldest
+	if oldest == nil {
+		return nil
+	}
+
+	if e := nextEvaluation(j, v.spec, oldest); e != nil {
+		return &ledger.Entry{Eval: e, Generation: j.Generation}
+	}
+	return &ledger.Entry{Checkpoint: oldest}
 }
 
 // commitNewest moves HEAD to the newest complete checkpoint of the ledger, and then deletes old checkpoints

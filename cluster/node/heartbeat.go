@@ -302,6 +302,7 @@ func (n *node) applyReply(hb wire.NodeHeartbeat, reply wire.NodeReply) {
 			SaveFrom:      reply.SaveFrom,
 			SaveNow:       reply.SaveNow,
 			Saved:         reply.SavedStep,
+			Best:          reply.Best,
 			Final:         reply.LastStep,
 			Released:      reply.Released,
 			Follow:        reply.Follow,

@@ -152,6 +152,9 @@ type NodeReply struct {
 	LastStep  uint64         `json:"last_step,omitempty"` // the job is complete after this step; early stopping lowers it
 	WantStep  uint64         `json:"want_step,omitempty"` // the step of the checkpoint that WantChunks refers to
 
+	// Best is the best evaluation in the ledger. A node saves the state of an evaluation that is better.
+	Best checkpoint.BestSoFar `json:"best_so_far,omitzero"`
+
 	// Interval is the time until the next heartbeat, which grows with the cluster.
 	Interval time.Duration `json:"interval,omitempty"`
 

@@ -97,6 +97,7 @@ func TestOnlyAConstantRunCanContinue(t *testing.T) {
 	}{
 		{"constant", "lr_scheduler: constant", true},
 		{"constant with warmup_steps", "lr_scheduler: constant\nwarmup_steps: 2", true},
+		{"constant with the guard", "lr_scheduler: constant\nval_set_size: 5\neval_steps: 3\nmax_loss_increase: 0.1", true},
 		{"constant with warmup_ratio", "lr_scheduler: constant\nwarmup_ratio: 0.1", false},
 		{"linear", "lr_scheduler: linear", false},
 	} {

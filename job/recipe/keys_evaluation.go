@@ -35,7 +35,7 @@ func evaluationKeys() []key {
 		{name: "load_best_model_at_end", check: checkLoadBest, remote: anyValue, trainingOnly: true},
 		{
 			name:            "max_loss_increase",
-			doc:             "0.1, or 0 with `load_best_model_at_end` or over 40 evaluations",
+			doc:             "0.1, or 0 with `load_best_model_at_end`",
 			tasks:           tasks.Where(tasks.Task.IsJudgedByLoss),
 			wrongTaskAdvice: "load_best_model_at_end chooses a checkpoint by the task's metric",
 			choose:          chooseMaxLossIncrease,
@@ -157,25 +157,9 @@ func chooseEvalSteps(r *resolver) (any, string) {
 }
 
 func chooseMaxLossIncrease(r *resolver) (any, string) {
-	s := r.spec
-	tokens := r.facts.Tokens
-	if s.EvalSteps <= 0 || tokens.Validation.Count == 0 {
+	if r.spec.EvalSteps <= 0 || r.facts.Tokens.Validation.Count == 0 {
 		return nil, ""
 	}
-
-	// With max_loss_increase, every evaluation saves a checkpoint. Leave it off if that would be too many.
-	batching := job.Batching{Lanes: r.batchSize(), MicroBatchSize: 1, MaxSteps: s.MaxSteps, NumEpochs: s.NumEpochs}
-	steps := batching.TotalSteps(tokens.Epoch.Count)
-	if steps > 2*maxEvaluations*uint64(s.EvalSteps) {
-		return nil, ""
-	}
-
-	// This run could later be extended with a larger max_steps. That is impossible for a run that may export an earlier
-	// checkpoint than its last, so leave max_loss_increase off.
-	if s.CanContinue() {
-		return nil, ""
-	}
-
 	return 0.1, r.ifTrained("the best checkpoint is exported if the last is clearly worse")
 }
 

@@ -141,7 +141,6 @@ func TestFirstStepOfAChangedRecord(t *testing.T) {
 func TestChangedRecordsOfTheRun(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
-	// With load_best_model_at_end, no checkpoint is skipped.
 	r := train(t, newRecipe(t, "eval_steps=2", "load_best_model_at_end=true"), carillon.TrainOptions{})
 	curve := must(r.Curve())
 	other := strings.Repeat("0", 64)

@@ -240,6 +240,7 @@ type result struct {
 	Digest string
 	Hashes checkpoint.Hashes
 	Best   checkpoint.Eval
+	Since  int
 	IsKept bool // the best state has a checkpoint
 	Eval   checkpoint.Eval
 }
@@ -251,6 +252,7 @@ func resultOf(m checkpoint.Manifest) result {
 	}
 	if b := m.BestSoFar; b != nil {
 		r.Best = b.Best
+		r.Since = b.Since
 		r.IsKept = b.Name != ""
 	}
 	return r
@@ -297,6 +299,8 @@ func (j *judge) checkCommit(key string) {
 		j.w.errorf("HEAD names %s, which no ledger has", key)
 	case mustMatch && m.Digest != r.records[m.Step].Digest:
 		j.w.errorf("HEAD names %s with digest %.8s, expected %.8s", key, m.Digest, r.records[m.Step].Digest)
+	case mustMatch:
+		j.checkBest(r, m)
 	}
 }
 

@@ -125,7 +125,7 @@ func (w *world) mayWaitForStore(j *ledger.Job, spec job.Spec) bool {
 		return n.job == j.ID && n.lastHeartbeat().ErrorCode == errcode.WrongResults
 	})
 	mustLoad := step == 0 || step < j.SavedStep() // At step 0, a node looks for a checkpoint.
-	mustSave := spec.LoadBestModelAtEnd || step == j.Info.Steps
+	mustSave := spec.TracksBest() || step == j.Info.Steps
 
 	// A large state is stored in place, so the next update waits for the upload, unless the store is down.
 	blocksUpdate := w.large && w.bucket.down.Load() == 0

@@ -63,6 +63,10 @@ var (
 		name: "early stopping",
 		keys: "method: full\nmax_steps: 40\neval_steps: 3\nload_best_model_at_end: true\nearly_stopping_patience: 3\n",
 	}
+	guarded = &toyJob{
+		name: "guarded against overfitting",
+		keys: "method: lora\nmax_steps: 23\neval_steps: 2\nmax_loss_increase: 0.1\nlr_scheduler: constant\n",
+	}
 	scored = &toyJob{
 		name: "chosen by a score",
 		keys: "method: lora\nmax_steps: 19\neval_steps: 4\nload_best_model_at_end: true\nmetric_for_best_model: exact_match\n",
@@ -83,7 +87,7 @@ var (
 	}
 
 	// Lives use only the shortest recipes.
-	shortest = []*toyJob{plain, bucketed, best, scored, patient, gathered, streamed, sharded, sharded, shardedPatient, forked}
+	shortest = []*toyJob{plain, bucketed, best, guarded, scored, patient, gathered, streamed, sharded, sharded, shardedPatient, forked}
 	recipes  = append(slices.Compact(slices.Clone(shortest)), long, wide)
 )
 

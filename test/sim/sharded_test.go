@@ -230,7 +230,7 @@ func TestStepsDoNotWaitForACheckpoint(t *testing.T) {
 		w.bucket.delay.Store(0)
 		w.awaitEnd("a", time.Hour)
 		w.checkResult("a", sharded)
-		w.checkEachEvaluationIsCommitted()
+		w.checkEachBestIsCommitted()
 	})
 }
 
@@ -299,7 +299,7 @@ func TestNoJoinerGetsATentativeStep(t *testing.T) {
 		w.bucket.delay.Store(0)
 		w.awaitEnd("a", time.Hour)
 		w.checkResult("a", sharded)
-		w.checkEachEvaluationIsCommitted()
+		w.checkEachBestIsCommitted()
 	})
 }
 
@@ -366,9 +366,9 @@ func TestAWriteBackWaitsForTheUpload(t *testing.T) {
 	})
 }
 
-func (w *world) checkEachEvaluationIsCommitted() {
+func (w *world) checkEachBestIsCommitted() {
 	w.judge.locked(func() {
-		for step := uint64(shardedEvalSteps); step <= sharded.last.Step; step += shardedEvalSteps {
+		for _, step := range sharded.newBests() {
 			if _, ok := w.judge.committed[state{job: "a", identity: sharded.last.Identity, step: step}]; !ok {
 				w.errorf("the checkpoint of step %d was never committed", step)
 			}

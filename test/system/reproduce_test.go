@@ -16,7 +16,6 @@ func TestReproduceAClustersRun(t *testing.T) {
 
 	c := startCluster(t)
 	c.machine("m1", "go")
-	// With max_loss_increase, no checkpoint is skipped.
 	s := spec(t, "max_nodes=1", "max_steps=4", "save_steps=2", "eval_steps=2", "max_loss_increase=1000")
 	r := testtool.Receive(t, c.submit("bells", s))
 
