@@ -180,6 +180,7 @@ func (r Report) lines() []reportLine {
 	sizes := []reportLine{
 		{name: "training", text: r.trainingLine(task.trained)},
 		{name: "validation", text: strings.TrimSuffix(r.validationLine()+"; "+r.Split.How, "; ")},
+		{name: "fork", text: countedIfAny(r.Split.Moved, "example", "moved to the other side, to keep the parent's split")},
 		{name: "later", text: countedIfAny(r.Split.Later, "example", "newer than the validation fold, and not used")},
 		{name: "subset", text: countedIfAny(r.NotInSubset, "training example", "beyond train_share, and not used")},
 	}

@@ -159,15 +159,10 @@ func (c *Corpus) checkUnusedKeys(spec job.Spec, encoderDecoder bool) error {
 	return nil
 }
 
-// checkUnusedSplitKeys returns an error if the recipe sets split_by or remove_overlap without the validation set they need.
+// checkUnusedSplitKeys returns an error if the recipe sets split_by without the validation set that it needs.
 func checkUnusedSplitKeys(keys job.Data) error {
-	switch {
-	case keys.ValSetSize > 0 || keys.NumFolds > 0:
-		return nil
-	case keys.SplitBy != "":
+	if keys.SplitBy != "" && keys.ValSetSize == 0 && keys.NumFolds == 0 {
 		return fmt.Errorf("split_by: %s; it only matters for val_set_size, which is 0: set that, or leave split_by out", keys.SplitBy)
-	case keys.RemoveOverlap && len(keys.TestDatasets) == 0:
-		return errors.New("remove_overlap: true; there is no validation set: set val_set_size or test_datasets, or leave it out")
 	}
 	return nil
 }

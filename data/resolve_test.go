@@ -195,9 +195,6 @@ func TestResolveRefuses(t *testing.T) {
 		{[]schema.Example{text("a")}, job.Spec{
 			Data: job.Data{SplitBy: "author"},
 		}, false, "split_by: author; it only matters for val_set_size, which is 0"},
-		{[]schema.Example{text("a")}, job.Spec{
-			Data: job.Data{RemoveOverlap: true},
-		}, false, "remove_overlap: true; there is no validation set"},
 		{labeled("a", "a"), job.Spec{}, false, `has the label ["a"]: expected two`},
 		{
 			labeled("a", "b", "|", "c"), job.Spec{}, false,

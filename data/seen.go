@@ -10,13 +10,18 @@ import (
 
 	"carillon/data/chat"
 	"carillon/data/schema"
+	"carillon/job/recipe"
 )
 
 // This file defines when a model "was trained on" an example that it is scored on. A training example leaks a scored one if
-//   - both have the same input, or are read from equal records;
-//   - the scored one's questions and answers are those with which the training example begins, in any format, and they do not have
-//     different system messages;
+//   - both are equal, or are read from equal records;
+//   - both have the same input, unless that is a generic prompt, which has many answers;
+//   - the scored one's questions and answers are those with which the training example begins, in any format. If they are
+//     boilerplate, the two must not have different system messages;
 //   - they are plain texts, and over a quarter of the scored one's lines are in the training data.
+
+// maxHolders is the number of training examples above which something that they share is boilerplate, such as a copyright notice.
+const maxHolders = 2
 
 // overlap says which training examples leak which scored ones.
 type overlap struct {
@@ -26,17 +31,26 @@ type overlap struct {
 
 // Trained reports for each example whether the job trains on it, also as replayed data or in another format.
 func (c *Corpus) Trained(ctx context.Context, examples []schema.Example) ([]bool, error) {
-	trained := c.examples
-	if c.replayed != nil {
-		replayed := slices.Clone(c.replayed)
-		if _, err := c.dropLeaks(ctx, &replayed); err != nil {
-			return nil, err
-		}
-		trained = slices.Concat(c.examples, replayed)
+	trained, err := c.withTrainedReplay(ctx)
+	if err != nil {
+		return nil, err
 	}
 
 	found, err := trained.overlapWith(ctx, examples)
 	return found.Trained, err
+}
+
+// withTrainedReplay returns all examples, and then the replayed ones that the job trains on. Do not change the result.
+func (c *Corpus) withTrainedReplay(ctx context.Context) (exampleSet, error) {
+	if c.replayed == nil {
+		return c.examples, nil
+	}
+
+	replayed := slices.Clone(c.replayed)
+	if _, err := c.dropLeaks(ctx, &replayed); err != nil {
+		return nil, err
+	}
+	return slices.Concat(c.examples, replayed), nil
 }
 
 // TrainedValidation is Trained for the examples that Validation returns.
@@ -75,6 +89,20 @@ func (c *Corpus) checkOverlap(ctx context.Context, drop bool) error {
 	}
 }
 
+// CheckOverlap returns an error if the default of remove_overlap has removed nearly all training examples. The validation set is then
+// little else than a copy of them, and neither keeping nor removing them is likely to be what the user wants.
+func (c *Corpus) CheckOverlap(r recipe.Recipe) error {
+	const maxRemovedShare = 0.75
+
+	removed := c.report.Overlap
+	all := removed + c.Len() - c.examples.countValidation()
+	if r.Has("remove_overlap") || !c.report.OverlapDropped || float64(removed) <= maxRemovedShare*float64(all) {
+		return nil
+	}
+	return fmt.Errorf("%d of the %d training examples are also in the validation set: validate on other records, or set "+
+		"remove_overlap to true to train without them, or to false to train on them and get optimistic scores", removed, all)
+}
+
 // CountMarked returns the number of examples that a result of Corpus.Trained marks.
 func CountMarked(trained []bool) (n int) {
 	for _, isTrained := range trained {
@@ -111,10 +139,11 @@ func (s exampleSet) overlapWith(ctx context.Context, scored []schema.Example) (o
 		return overlap{}, err
 	}
 
+	generic := s.genericForms(scored, holders)
 	found := overlap{Trained: make([]bool, len(scored))}
 	leaked := map[contentHash]bool{}
 	for i, x := range scored {
-		for _, h := range leakedParts(x, holders) {
+		for _, h := range leakedParts(x, holders, generic) {
 			found.Trained[i] = true
 			leaked[h] = true
 		}
@@ -128,19 +157,44 @@ func (s exampleSet) overlapWith(ctx context.Context, scored []schema.Example) (o
 	return found, nil
 }
 
-// leakedParts returns the forms and lines by which x counts as trained on. holders has the training examples of each.
-func leakedParts(x schema.Example, holders map[contentHash][]int) []contentHash {
-	// Different texts share some lines, such as a copyright notice, or the start of a prompt.
-	const maxRepeats = 2
+// genericForms marks the forms of scored examples that so many different examples have that they identify none.
+func (s exampleSet) genericForms(scored []schema.Example, holders map[contentHash][]int) map[contentHash]bool {
+	generic := map[contentHash]bool{}
+	withInput := map[contentHash]int{}
 
+	for _, x := range scored {
+		withInput[inputOf(x)]++
+
+		// If the system messages have the documents, many examples ask the same question, and some have the same answer.
+		whole, _, ok := wholeDialogue(x)
+		if _, isKnown := generic[whole]; ok && !isKnown {
+			inputs := map[contentHash]bool{}
+			for _, i := range holders[whole] {
+				inputs[s[i].input()] = true
+			}
+			generic[whole] = len(inputs) > maxHolders
+		}
+	}
+
+	// The split spreads a generic prompt's examples over both sides, by the same rule.
+	all := len(s) - s.countValidation() + len(scored)
+	for input, n := range withInput {
+		generic[input] = isGeneric(n+len(holders[input]), all)
+	}
+	return generic
+}
+
+// leakedParts returns the forms and lines by which x counts as trained on. holders has the training examples of each, and
+// generic marks the forms that leak nothing.
+func leakedParts(x schema.Example, holders map[contentHash][]int, generic map[contentHash]bool) []contentHash {
 	// A plain text may have been cut into chunks at other places for training, so it also counts if enough of its lines were
 	// trained on. The share is a judgment: it is above that of a quoted sentence, and below that of a chunk that is shifted by half.
 	const maxTrainedShare = 0.25
 
-	isBoilerplate := func(h contentHash) bool { return len(holders[h]) > maxRepeats }
+	isBoilerplate := func(h contentHash) bool { return len(holders[h]) > maxHolders }
 	isNew := func(h contentHash) bool { return len(holders[h]) == 0 }
 
-	parts := slices.DeleteFunc(askedForms(x), isNew)
+	parts := slices.DeleteFunc(askedForms(x), func(h contentHash) bool { return isNew(h) || generic[h] })
 	lines := slices.DeleteFunc(linesOf(x), isBoilerplate)
 	trainedLines := slices.DeleteFunc(slices.Clone(lines), isNew)
 	if float64(len(trainedLines)) > maxTrainedShare*float64(len(lines)) {
@@ -149,8 +203,8 @@ func leakedParts(x schema.Example, holders map[contentHash][]int) []contentHash 
 	return parts
 }
 
-// findInTraining returns the indexes of the training examples that have each of the asked hashes, as their input or as one of the
-// given kinds.
+// findInTraining returns the indexes of the training examples that have each of the asked hashes, as their content, their input or
+// one of the given kinds.
 func (s exampleSet) findInTraining(
 	ctx context.Context, asked map[contentHash]bool, kinds []func(schema.Example) []contentHash,
 ) (map[contentHash][]int, error) {
@@ -161,7 +215,7 @@ func (s exampleSet) findInTraining(
 			return nil, nil
 		}
 
-		hashes := []contentHash{s[i].input()}
+		hashes := []contentHash{s[i].content(), s[i].input()}
 		if kinds != nil {
 			x, err := s[i].load()
 			if err != nil {
@@ -190,18 +244,10 @@ func (s exampleSet) findInTraining(
 
 // askedForms returns the hashes under which a scored example is looked up.
 func askedForms(x schema.Example) []contentHash {
-	forms := append(recordForm(x), inputOf(x))
+	forms := append(recordForm(x), contentOf(x), inputOf(x))
 
-	// A greeting or a few-shot example that two conversations begin with does not make them the same, so only the whole is looked up.
-	system, dialogues := dialoguesOf(x)
-	last := len(x.Messages) - 1
-	if dialogues != nil && (last < 0 || isAnswer(x.Messages[last])) {
-		whole := dialogues[len(dialogues)-1]
-		if system == "" {
-			forms = append(forms, whole)
-		} else {
-			forms = append(forms, withSystem(whole, system), withSystem(whole, ""))
-		}
+	if whole, system, ok := wholeDialogue(x); ok {
+		forms = append(forms, whole, withSystem(whole, system), withSystem(whole, ""))
 	}
 
 	// A score such as a similarity is symmetric, so training on the pair (b, a) reveals that of (a, b).
@@ -209,6 +255,17 @@ func askedForms(x schema.Example) []contentHash {
 		forms = append(forms, inputOf(schema.Example{Text: x.Text2, Text2: x.Text}))
 	}
 	return forms
+}
+
+// wholeDialogue returns the hash of all of an example's questions and answers, and its system message. A greeting or a few-shot example
+// that two conversations begin with does not make them the same, so only the whole is looked up.
+func wholeDialogue(x schema.Example) (whole contentHash, system string, ok bool) {
+	system, dialogues := dialoguesOf(x)
+	last := len(x.Messages) - 1
+	if dialogues == nil || (last >= 0 && !isAnswer(x.Messages[last])) {
+		return whole, "", false
+	}
+	return dialogues[len(dialogues)-1], system, true
 }
 
 // recordForm returns the hash of the record that an example was read from, if it has one. A chunk of a text has none of its own.

@@ -50,7 +50,7 @@ func TestAConversationLeaksItsBeginnings(t *testing.T) {
 		conversation("Be brief.", "Hi", "Hello.", "Is it old?", "Yes."),
 		conversation("", "Thanks", "Welcome."),
 	}))
-	if want := []bool{true, true, false, false, false, false}; !slices.Equal(got, want) {
+	if want := []bool{true, true, true, false, false, false}; !slices.Equal(got, want) {
 		t.Errorf("trained: %v; want %v", got, want)
 	}
 }

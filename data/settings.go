@@ -10,6 +10,8 @@ type ReadSettings struct {
 	job.Data
 	Seed uint64 // seed of the validation split; Data.SplitSeed is ignored
 
+	Moved string // see job.Fork
+
 	TaskType tasks.Task   // "" for any task that fits the records
 	Labels   []string     // the classes, if they are known
 	Graders  []job.Grader // GRPO's graders, which may need additional columns
@@ -23,6 +25,7 @@ func ReadSettingsOf(spec job.Spec) ReadSettings {
 	return ReadSettings{
 		Data:     spec.Data,
 		Seed:     spec.SeedOfSplit(),
+		Moved:    spec.Fork.Moved,
 		TaskType: spec.TaskType,
 		Labels:   spec.Labels,
 		Graders:  spec.Graders,

@@ -15,6 +15,7 @@ type ValidationSplit struct {
 	AtRandom bool   // the examples were drawn at random, without split_by
 	How      string // description of a split by split_by or num_folds
 	Later    int    // examples that are newer than the validation fold, and not used
+	Moved    int    // examples that a fork has moved to the other side
 
 	byDate   bool  // the split_by column contains dates
 	keySizes []int // number of held-out examples for each value of split_by

@@ -155,7 +155,7 @@ func (s *Source) read(ctx context.Context, m *predict.Model) (*Data, error) {
 		return ReadValidation(ctx, m, *s.recipe, "")
 	}
 
-	d, err := ReadValidation(ctx, m, *s.recipe, s.run.ExamplesSHA256)
+	d, err := readValidation(ctx, m, *s.recipe, s.run.ExamplesSHA256, s.run.MovedExamples())
 	if errors.Is(err, ErrDataChanged) && len(s.changes) > 0 {
 		s.env.Emit(run.Warning{
 			Text: "with these settings the validation examples are not those of the run: THE MODEL MAY HAVE BEEN TRAINED ON THEM",

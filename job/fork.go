@@ -26,6 +26,16 @@ type Fork struct {
 	SameValidation bool `json:"same_validation,omitempty"`
 	// FirstCandidate is the earliest step that can become the best checkpoint. It is Step+1 if no ancestor's evaluations count.
 	FirstCandidate uint64 `json:"first_candidate,omitempty"`
+
+	// Moved encodes the positions of the examples that are on the other side than the validation split puts them, because the parent had
+	// them there (checkpoint/FORMAT.md#state-version-1).
+	Moved string `json:"moved,omitempty"`
+}
+
+// Sides has hashes of the examples that a job and its ancestors have trained on, and of those that they have held out
+// (run/FORMAT.md#splitbin-version-1). Both lists are sorted.
+type Sides struct {
+	Trained, HeldOut []uint64
 }
 
 // InheritsBest reports whether some of the parent's checkpoints remain candidates for the best one.

@@ -89,7 +89,7 @@ type Data struct {
 	// DatasetExactDeduplication removes training examples that repeat an earlier one.
 	DatasetExactDeduplication bool `json:"dataset_exact_deduplication"`
 	// RemoveOverlap removes training examples that leak a validation example: they have its input, or begin with its
-	// conversation in any format, ignoring case, whitespace and Unicode variants.
+	// conversation in any format, ignoring case, whitespace and Unicode variants. If it is false, they are only counted.
 	RemoveOverlap bool `json:"remove_overlap"`
 	// Swap is a file of [word lists](../guides/challenges/bias.md#word-lists) for counterfactual augmentation, or the lists themselves
 	// if the value contains a newline. After the validation split, each training example that contains a listed word

@@ -78,7 +78,7 @@ func (t *training) describeData(ctx context.Context) error {
 		Dropped:    d.Removed(),
 		Truncated:  d.Truncated,
 	}
-	return nil
+	return t.recordSides(ctx)
 }
 
 // upload puts all that a cluster's nodes need into the store, and returns the job description to submit.

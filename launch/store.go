@@ -182,6 +182,9 @@ func (t *training) beginWithStore(ctx context.Context) (err error) {
 	if err := t.begin(ctx); err != nil {
 		return err
 	}
+	if err := t.syncSides(ctx); err != nil {
+		return fmt.Errorf("the job's validation split in the store: %w", err)
+	}
 
 	// A job that starts from step 0 discards the timeline of an earlier attempt.
 	if t.resumedStep == 0 {

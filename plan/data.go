@@ -33,6 +33,9 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 	if p.corpus, err = data.Open(ctx, p.Recipe, &p.facts, kind, env); err != nil {
 		return err
 	}
+	if err := p.corpus.CheckOverlap(p.Recipe); err != nil {
+		return err
+	}
 
 	// Some datasets fit several tasks. For example, queries with documents can train an embedding model or a reranker.
 	// Choose the task that suits the base model.

@@ -15,7 +15,7 @@ import (
 )
 
 // openParent opens the run that fork_from names, whose settings then replace the automatic ones.
-func (p *Plan) openParent(ctx context.Context, _ run.Env) (err error) {
+func (p *Plan) openParent(ctx context.Context, env run.Env) (err error) {
 	if p.Spec.ForkFrom == "" {
 		return nil
 	}
@@ -23,7 +23,12 @@ func (p *Plan) openParent(ctx context.Context, _ run.Env) (err error) {
 		return fmt.Errorf("fork_from: %w", err)
 	}
 
-	p.facts.Parent = recipe.Parent{Spec: &p.parent.Spec, Point: job.ForkPoint(p.parent.Dir, p.parent.Step)}
+	sides, err := p.parent.FindSides(ctx, env)
+	if err != nil {
+		return fmt.Errorf("fork_from: %w", err)
+	}
+
+	p.facts.Parent = recipe.Parent{Spec: &p.parent.Spec, Point: job.ForkPoint(p.parent.Dir, p.parent.Step), Sides: sides}
 	return nil
 }
 
@@ -59,7 +64,13 @@ func (p *Plan) placeFork(ctx context.Context, env run.Env) error {
 
 	before := p.parent.Spec
 	theirs := p.parent.Lineage
-	fork := job.Fork{Step: p.parent.Step, Digest: digest, DataSince: p.parent.Step, FirstCandidate: p.parent.Step + 1}
+	fork := job.Fork{
+		Step:           p.parent.Step,
+		Digest:         digest,
+		DataSince:      p.parent.Step,
+		FirstCandidate: p.parent.Step + 1,
+		Moved:          p.facts.Parent.Fork.Moved,
+	}
 
 	hasSameData := own.TrainSHA256 == theirs.TrainSHA256 && own.EpochRows == theirs.EpochRows
 	if hasSameData {
@@ -203,6 +214,16 @@ func (p *Plan) noteFork(f run.Fork) {
 	case !s.Fork.InheritsBest() && s.TracksBest():
 		p.notes = append(p.notes, "only the fork's own checkpoints can become the best one, because the parent has not kept its candidates")
 	}
+}
+
+// Sides returns the examples that the job and the runs that it is forked from train on and hold out. A plan that resumes a job knows
+// only its own.
+func (p *Plan) Sides(ctx context.Context, env run.Env) (job.Sides, error) {
+	corpus, err := p.Corpus(ctx, env)
+	if err != nil {
+		return job.Sides{}, err
+	}
+	return corpus.Sides(ctx, p.facts.Parent.Sides)
 }
 
 // Lineage returns what a run records for forks. It requires p.HasData(). Forks is nil if the plan resumes a job.

@@ -33,6 +33,7 @@ const (
 	TimelineFile    = "timeline.jsonl"
 	PredictionsFile = "predictions.csv"
 	DataFile        = "data.shard" // the tokenized data
+	SplitFile       = "split.bin"  // the examples on each side of the validation split
 	StoreDir        = "store"
 	LogDir          = "logs"
 )

@@ -30,6 +30,9 @@ func failureKey(id job.ID, identity string, incarnation uint64) string {
 	return fmt.Sprintf("%s%010d-failure.txt", prefix(id, identity), incarnation)
 }
 
+// SplitKey returns the key of the object that says which examples the job with an identity trains on, and which it holds out.
+func SplitKey(id job.ID, identity string) string { return prefix(id, identity) + "split" }
+
 // Writer uploads the history that one coordinator knows.
 type Writer struct {
 	Store objstore.Store

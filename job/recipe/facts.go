@@ -85,6 +85,7 @@ type Parent struct {
 	Spec  *job.Spec // nil if the job is no fork
 	Point string    // fork_from with an absolute path and a step
 	Fork  job.Fork
+	Sides job.Sides // empty if they are unknown
 }
 
 // Split describes the examples before the validation split.

@@ -104,7 +104,7 @@ func dataKeys() []key {
 			remote:  anyValue,
 		},
 		{name: "dataset_exact_deduplication", doc: "false, they are only counted", remote: anyValue},
-		{name: "remove_overlap", role: SelectsRecords, doc: "false, they are only counted", remote: anyValue},
+		{name: "remove_overlap", role: SelectsRecords, value: true, reason: "scores need unseen examples", remote: anyValue},
 		{
 			name:     "swap",
 			complete: func(r *resolver) any { return cmp.Or(r.facts.Files.Swap, r.spec.Swap) },

@@ -38,7 +38,7 @@ func TestParseFillsInDefaults(t *testing.T) {
 
 	want := job.Spec{
 		Model:        job.Model{BaseModel: "demo/base"},
-		Data:         job.Data{Datasets: []job.Dataset{{Path: "d.jsonl"}}, OnBadRow: "error", Balance: "none"},
+		Data:         job.Data{Datasets: []job.Dataset{{Path: "d.jsonl"}}, OnBadRow: "error", RemoveOverlap: true, Balance: "none"},
 		Tokenization: job.Tokenization{SequenceLen: 512},
 		Tuning: job.Tuning{
 			LayerLRDecay: 1,

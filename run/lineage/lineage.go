@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"carillon/data"
+	"carillon/data/records"
 	"carillon/data/schema"
 	"carillon/export"
 	"carillon/internal/hub"
@@ -119,6 +120,7 @@ type search struct {
 	env      run.Env
 	examples []schema.Example
 	seen     []string // the identities of the runs that were checked
+	forked   []string // the directories of the runs that were forked
 }
 
 func newSearch(env run.Env, examples []schema.Example) *search {
@@ -134,6 +136,7 @@ const mayHaveLeaked = "%s may have been trained on the examples that are scored:
 func (s *search) checkParents(ctx context.Context, spec job.Spec) {
 	if spec.ForkFrom != "" {
 		dir, _ := job.SplitForkPoint(spec.ForkFrom)
+		s.forked = append(s.forked, dir)
 		s.check(ctx, dir)
 	}
 	if spec.InitFrom != "" {
@@ -171,7 +174,7 @@ func (s *search) checkRun(ctx context.Context, r *run.Run) {
 		return
 	}
 
-	trained, err := trainedIn(ctx, s.env, r, settings.Spec(), s.examples)
+	trained, err := s.trainedIn(ctx, r, settings.Spec())
 	if err != nil {
 		s.warn(mayHaveLeaked, r.Dir, err)
 	}
@@ -186,8 +189,44 @@ func (s *search) checkRun(ctx context.Context, r *run.Run) {
 	s.checkParents(ctx, settings.Spec())
 }
 
-func trainedIn(ctx context.Context, env run.Env, r *run.Run, spec job.Spec, examples []schema.Example) ([]bool, error) {
+func (s *search) trainedIn(ctx context.Context, r *run.Run, spec job.Spec) ([]bool, error) {
+	corpus, err := corpusOf(ctx, s.env, r, spec)
+	if err == nil {
+		return corpus.Trained(ctx, s.examples)
+	}
+
+	// It is usual that a fork's file has grown in place.
+	isForked := slices.ContainsFunc(s.forked, func(dir string) bool { return run.IsSameData(dir, r.Dir) })
+	sides, sidesErr := r.Sides()
+	if !isForked || sidesErr != nil {
+		return nil, err
+	}
+
+	trained, isCertain := data.TrainedBySides(sides, s.examples)
+	if !isCertain {
+		return trained, err
+	}
+	return trained, nil
+}
+
+// corpusOf reads a run's examples again. spec is that of its recipe. It is an error if they have changed.
+func corpusOf(ctx context.Context, env run.Env, r *run.Run, spec job.Spec) (corpus *data.Corpus, _ error) {
+	if _, err := os.Stat(r.Path(run.SplitFile)); err == nil {
+		return readUnchanged(ctx, env, r, spec)
+	}
+
+	// The run may be of an earlier version.
+	err := records.OrAsEarlier(ctx, func(ctx context.Context) (err error) {
+		corpus, err = readUnchanged(ctx, env, r, spec)
+		return err
+	})
+	return corpus, err
+}
+
+func readUnchanged(ctx context.Context, env run.Env, r *run.Run, spec job.Spec) (*data.Corpus, error) {
 	env.Offline = true
+	spec.Fork.Moved = r.MovedExamples()
+
 	corpus, err := data.Load(ctx, spec, env)
 	if err != nil {
 		return nil, fmt.Errorf("its data cannot be read: %w", err)
@@ -203,5 +242,5 @@ func trainedIn(ctx context.Context, env run.Env, r *run.Run, spec job.Spec, exam
 	if hashes.Examples != r.ExamplesSHA256 {
 		return nil, errors.New("its data has changed since")
 	}
-	return corpus.Trained(ctx, examples)
+	return corpus, nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -77,6 +78,26 @@ func (p *Parent) Digest(ctx context.Context) (string, error) {
 	}
 	m, err := p.Find(kept, p.Step)
 	return m.Digest, err
+}
+
+// FindSides returns the examples that the parent has trained on and held out. If it has not recorded them, they come from its data
+// files. If those have changed, the result is empty, and FindLeaksBefore warns of that.
+func (p *Parent) FindSides(ctx context.Context, env run.Env) (job.Sides, error) {
+	sides, err := p.Sides()
+	if !errors.Is(err, fs.ErrNotExist) {
+		return sides, err
+	}
+
+	settings, err := p.Settings()
+	if err != nil {
+		return job.Sides{}, err
+	}
+
+	corpus, err := corpusOf(ctx, env, p.Run, settings.Spec())
+	if err != nil {
+		return job.Sides{}, ctx.Err()
+	}
+	return corpus.Sides(ctx, job.Sides{})
 }
 
 // ErrUntrustedStore says that a parent's store has an address with options, and that the user has not named it (run.IsTrustedStore).

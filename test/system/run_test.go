@@ -149,6 +149,9 @@ func (r *testRun) coordinators() int {
 }
 
 func (r *testRun) plan(ctx context.Context, env carillon.Env) (*carillon.Plan, error) {
+	if r.recipe != nil && r.Resume {
+		return carillon.Resume(ctx, env, *r.recipe, r.runner)
+	}
 	if r.recipe != nil {
 		return carillon.NewPlan(ctx, env, *r.recipe)
 	}

@@ -41,7 +41,7 @@ func recipeOfRecord(t *testing.T, base, record string, set ...string) carillon.R
 	must(0, os.WriteFile(path, []byte(record), 0o644))
 
 	text := fmt.Sprintf("{base_model: %q, datasets: [{path: %q}], test_datasets: [{path: %[2]q}], output_dir: %q, "+
-		"method: lora, watch: none, max_steps: 1, batch_size: 1}", base, path, filepath.Join(dir, "run"))
+		"remove_overlap: false, method: lora, watch: none, max_steps: 1, batch_size: 1}", base, path, filepath.Join(dir, "run"))
 	return must(must(recipe.Parse("r.yaml", []byte(text))).With(set...))
 }
 

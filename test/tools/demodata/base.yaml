@@ -6,6 +6,7 @@ datasets:
   - path: out/go-source.jsonl
     type: text
 val_set_size: 0.02
+remove_overlap: false # as when demo/base was trained
 method: full # all weights are trained
 sequence_len: 256 # tokens in an example
 sample_packing: true

@@ -1,0 +1,193 @@
+package data
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"carillon/data/schema"
+	"carillon/job"
+)
+
+// This file keeps a fork's examples on the side of the validation split on which its parent had them. A file that has grown is split
+// anew, and some of the parent's examples would otherwise change sides.
+
+func (f contentHash) short() uint64 { return binary.LittleEndian.Uint64(f[:]) }
+
+func hasHash(sorted []uint64, h contentHash) bool {
+	_, ok := slices.BinarySearch(sorted, h.short())
+	return ok
+}
+
+func sortedSet(lists ...[]uint64) []uint64 {
+	all := slices.Concat(lists...)
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// Sides returns the sides of the corpus's examples, together with the earlier ones of the job's ancestors.
+func (c *Corpus) Sides(ctx context.Context, earlier job.Sides) (job.Sides, error) {
+	examples, err := c.withTrainedReplay(ctx)
+	if err != nil {
+		return job.Sides{}, err
+	}
+
+	var contents, inputs, heldOut []uint64
+	for _, e := range examples {
+		if e.Validation {
+			heldOut = append(heldOut, e.content().short())
+			continue
+		}
+		contents = append(contents, e.content().short())
+		inputs = append(inputs, e.input().short())
+	}
+
+	contents = sortedSet(contents)
+	stillHeldOut := slices.DeleteFunc(slices.Clone(earlier.HeldOut), func(h uint64) bool {
+		_, isTrained := slices.BinarySearch(contents, h)
+		return isTrained
+	})
+
+	return job.Sides{
+		Trained: sortedSet(earlier.Trained, contents, withoutGeneric(inputs)),
+		HeldOut: sortedSet(stillHeldOut, heldOut),
+	}, nil
+}
+
+// withoutGeneric returns the distinct inputs that are no generic prompts. It sorts its argument.
+func withoutGeneric(inputs []uint64) (specific []uint64) {
+	slices.Sort(inputs)
+
+	first := 0
+	for i, input := range inputs {
+		if i+1 < len(inputs) && inputs[i+1] == input {
+			continue
+		}
+		if !isGeneric(i+1-first, len(inputs)) {
+			specific = append(specific, input)
+		}
+		first = i + 1
+	}
+	return specific
+}
+
+// TrainedBySides is Corpus.Trained for a job whose data is gone. isCertain is false if there is a plain text that the sides do not
+// know, because it may be a trained one that is cut at other places.
+func TrainedBySides(sides job.Sides, examples []schema.Example) (trained []bool, isCertain bool) {
+	isCertain = true
+	for _, x := range examples {
+		isTrained := hasHash(sides.Trained, contentOf(x)) || hasHash(sides.Trained, inputOf(x))
+		trained = append(trained, isTrained)
+
+		if x.Type == schema.TypeText && !isTrained && !hasHash(sides.HeldOut, contentOf(x)) {
+			isCertain = false
+		}
+	}
+	return trained, isCertain
+}
+
+// splitsAlike reports whether a fork draws a validation set, and asks for no other one than its parent's.
+func splitsAlike(parent, fork ReadSettings) bool {
+	isDrawn := fork.ValSetSize > 0 || fork.NumFolds > 0
+	hasSameSize := parent.ValSetSize == fork.ValSetSize && parent.NumFolds == fork.NumFolds && parent.Fold == fork.Fold
+	return isDrawn && hasSameSize && parent.SplitBy == fork.SplitBy && parent.Seed == fork.Seed
+}
+
+// onWrongSide returns the positions of the examples that must change sides. An example that the parent knows keeps its side, and a new
+// one follows those that it is related to. The other new ones stay where the split has put them, unless val_set_size is a number
+// that the parent's validation examples reach.
+//
+// It returns nil if that would leave a side empty. The job then warns of the examples that its parent has trained on.
+func (c *Corpus) onWrongSide(parent job.Sides, settings ReadSettings) (positions []int) {
+	isHeldOut := func(e entry) bool { return hasHash(parent.HeldOut, e.content()) }
+	isTrained := func(e entry) bool { return hasHash(parent.Trained, e.content()) || hasHash(parent.Trained, e.input()) }
+
+	hash := entry.content
+	if settings.NumFolds > 0 {
+		hash = entry.input
+	}
+	keys := splitKeys(c.examples, hash)
+
+	inValidation := map[contentHash]bool{}
+	keyIsHeldOut := map[string]bool{} // for the keys of known examples: whether none of them is trained on
+	inherited := 0
+	for i, e := range c.examples {
+		if e.Validation {
+			inValidation[e.content()] = true
+		}
+
+		if isHeldOut(e) {
+			inherited++
+			if _, isKnown := keyIsHeldOut[keys[i]]; !isKnown {
+				keyIsHeldOut[keys[i]] = true
+			}
+		} else if isTrained(e) {
+			keyIsHeldOut[keys[i]] = false
+		}
+	}
+
+	isFull := settings.ValSetSize >= 1 && inherited >= int(settings.ValSetSize) && !c.report.Split.byDate
+	heldOut := 0
+	for i, e := range c.examples {
+		holdOut, isRelated := keyIsHeldOut[keys[i]]
+		switch {
+		case isHeldOut(e):
+			// split_by may put copies of an example on both sides. That is overlap, as it was for the parent.
+			holdOut = e.Validation || !inValidation[e.content()]
+		case !isRelated:
+			holdOut = e.Validation && !isFull
+		}
+
+		if holdOut {
+			heldOut++
+		}
+		if holdOut != e.Validation {
+			positions = append(positions, i)
+		}
+	}
+
+	if heldOut == 0 || heldOut == c.Len() {
+		return nil
+	}
+	return positions
+}
+
+// encodePositions returns the value of job.Fork.Moved for some ascending positions.
+func encodePositions(positions []int) string {
+	var encoded []byte
+	previous := 0
+	for _, position := range positions {
+		encoded = binary.AppendUvarint(encoded, uint64(position-previous))
+		previous = position
+	}
+	return base64.StdEncoding.EncodeToString(encoded)
+}
+
+// changeSides moves the examples of job.Fork.Moved to the other side of the split, and returns their number. Positions after the last
+// example are ignored: the data has changed, which its hash shows.
+func (s exampleSet) changeSides(moved string) (count int, _ error) {
+	errInvalid := errors.New("the spec's fork.moved is not a list of positions")
+
+	encoded, err := base64.StdEncoding.DecodeString(moved)
+	if err != nil {
+		return 0, errInvalid
+	}
+
+	var position uint64
+	for len(encoded) > 0 {
+		difference, size := binary.Uvarint(encoded)
+		if size <= 0 {
+			return 0, errInvalid
+		}
+		encoded = encoded[size:]
+
+		position += difference
+		if position < uint64(len(s)) {
+			s[position].Validation = !s[position].Validation
+			count++
+		}
+	}
+	return count, nil
+}
