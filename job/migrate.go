@@ -1,6 +1,9 @@
 package job
 
-import "encoding/json"
+import (
+	"encoding/json"
+	"slices"
+)
 
 // This file converts the specs that earlier programs have stored. They have the same version, and lack only fields whose zero value
 // means what those programs did. But they may have values that are no longer valid.
@@ -28,4 +31,16 @@ func (s *Spec) migrate(text []byte) error {
 		s.AdamEpsilon = max(s.AdamEpsilon, MinAdamEpsilon)
 	}
 	return nil
+}
+
+// WithoutNewEncodings returns the datasets of a recipe without the encodings that they lack in saved, which an earlier program has stored.
+// That program detected encodings, so the recipe may have needed the key since. It is still the same job.
+func WithoutNewEncodings(datasets, saved []Dataset) []Dataset {
+	datasets = slices.Clone(datasets)
+	for i, s := range saved[:min(len(saved), len(datasets))] {
+		if s.Encoding == "" {
+			datasets[i].Encoding = ""
+		}
+	}
+	return datasets
 }

@@ -160,7 +160,11 @@ func (t *training) readSource(ctx context.Context) error {
 	if t.run.Examples != nil {
 		return nil
 	}
+	return t.readAsBegun(ctx, t.readUnchanged)
+}
 
+// readUnchanged reads and describes the data, if it is still what the job trains on.
+func (t *training) readUnchanged(ctx context.Context) error {
 	path := t.run.Path(run.DataFile + ".new")
 	defer os.Remove(path)
 	now, err := t.writeShard(ctx, path)

@@ -106,7 +106,10 @@ func Train(ctx context.Context, env run.Env, p *plan.Plan, o Options) (*run.Run,
 	}
 	defer t.finishReporting()
 
-	t.evalFiles, err = finish.ReadFiles(ctx, env, t.spec)
+	err = t.readAsBegun(ctx, func(ctx context.Context) (err error) {
+		t.evalFiles, err = finish.ReadFiles(ctx, env, t.spec)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -320,14 +323,17 @@ func withEarlierSources(settings, earlier []recipe.Setting) []recipe.Setting {
 var ErrDirInUse = errors.New("holds another run")
 
 // identify sets the job's identity. It tokenizes the data, unless t has it already.
-func (t *training) identify(ctx context.Context) (err error) {
+func (t *training) identify(ctx context.Context) error {
 	if t.data == nil {
-		if t.data, err = t.writeShard(ctx, t.run.Path(run.DataFile)); err != nil {
+		err := t.readAsBegun(ctx, func(ctx context.Context) (err error) {
+			if t.data, err = t.writeShard(ctx, t.run.Path(run.DataFile)); err != nil {
+				return err
+			}
+			return t.checkUpgradedData()
+		})
+		if err != nil {
 			return err
 		}
-	}
-	if err := t.checkUpgradedData(); err != nil {
-		return err
 	}
 
 	t.run.Identity = fmt.Sprintf("%x", recipe.Identity(t.spec, t.baseHash, t.data.hash))

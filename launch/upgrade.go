@@ -10,6 +10,7 @@ import (
 
 	"carillon/checkpoint"
 	"carillon/checkpoint/shards"
+	"carillon/data/records"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/objstore"
@@ -125,6 +126,22 @@ func (t *training) upgradeAtStart(ctx context.Context) error {
 	t.spec.Upgrades = []job.Upgrade{u}
 	t.env.Note(u.String())
 	return nil
+}
+
+// readAsBegun calls read, which reads files of the job. If that fails for an upgraded job, it tries the ways in which the earlier
+// version may have read them.
+func (t *training) readAsBegun(ctx context.Context, read func(context.Context) error) error {
+	if !t.plan.ContinuesOtherVersion() {
+		return read(ctx)
+	}
+
+	return records.OrAsEarlier(ctx, func(ctx context.Context) error {
+		err := read(ctx)
+		if err != nil {
+			t.plan.FreeData()
+		}
+		return err
+	})
 }
 
 // checkUpgradedData returns an error if an upgraded job has lost its tokenized data, and this program has not made the same again.

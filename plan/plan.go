@@ -157,6 +157,11 @@ func (p *Plan) continueFrom(ctx context.Context, env run.Env, saved job.Spec) (*
 	return p, job.BadInput(p.checkMetric())
 }
 
+// ContinuesOtherVersion reports whether another version of Carillon has begun the job.
+func (p *Plan) ContinuesOtherVersion() bool {
+	return p.facts.Saved != nil && p.facts.Saved.IsUpgraded()
+}
+
 func newPlan(r recipe.Recipe) *Plan {
 	p := &Plan{Recipe: r, notes: r.Notes()}
 	p.Recipe.Name = cmp.Or(r.Name, "job")

@@ -155,7 +155,11 @@ func (r *resolver) completeDatasets(list *key, asRead []job.Dataset) []job.Datas
 	datasets := r.recipe.datasets(list)
 
 	if saved := r.saved(list); saved.IsValid() {
-		return job.WithInferred(datasets, saved.Interface().([]job.Dataset))
+		begun := saved.Interface().([]job.Dataset)
+		if r.facts.Saved != nil && r.facts.Saved.IsUpgraded() {
+			datasets = job.WithoutNewEncodings(datasets, begun)
+		}
+		return job.WithInferred(datasets, begun)
 	}
 
 	copy(datasets, asRead)
