@@ -10,6 +10,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"golang.org/x/text/unicode/norm"
 
@@ -137,7 +139,21 @@ func inputOf(x schema.Example) contentHash {
 
 // normalized returns a text in NFKC and in lower case, with single spaces.
 func normalized(text string) string {
-	return strings.Join(strings.Fields(strings.ToLower(norm.NFKC.String(text))), " ")
+	out := make([]byte, 0, len(text))
+	needsSpace := false
+	for _, r := range norm.NFKC.String(text) {
+		if unicode.IsSpace(r) {
+			needsSpace = len(out) > 0
+			continue
+		}
+
+		if needsSpace {
+			out = append(out, ' ')
+			needsSpace = false
+		}
+		out = utf8.AppendRune(out, unicode.ToLower(r))
+	}
+	return string(out)
 }
 
 // asHashed prepares an example for hashing. A GRPO prompt has no answer, so the columns that its graders read, such as the
