@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"runtime"
 	"strings"
 	"testing"
 
@@ -153,22 +152,19 @@ func TestDamagedColumnarFilesNeedLittleMemory(t *testing.T) {
 	for name, step := range map[string]int{"json-type.arrow": 1, "types.arrow": 5, "types-lz4.feather": 13, "json-all.parquet": 3} {
 		whole := columnarBytes(t, name)
 
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-
 		refused := 0
 		for at := 0; at < len(whole); at += step {
 			data := bytes.Clone(whole)
 			data[at] ^= 0x55
-			if _, err := readDamaged(t, name, data); err != nil {
-				refused++
-			}
 
-			runtime.ReadMemStats(&after)
-			if allocated := after.TotalAlloc - before.TotalAlloc; allocated > mostBytes {
+			allocated := allocatedBy(func() {
+				if _, err := readDamaged(t, name, data); err != nil {
+					refused++
+				}
+			})
+			if allocated > mostBytes {
 				t.Fatalf("%s, byte %d: %d bytes were allocated", name, at, allocated)
 			}
-			before = after
 		}
 
 		if refused == 0 {

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"runtime"
 	"strings"
 	"testing"
 
@@ -144,15 +143,14 @@ func TestPaddedRowsAreRead(t *testing.T) {
 func expectRefusal(t *testing.T, path, want string, mostMB uint64) {
 	t.Helper()
 
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	got, errs := readRecords(t, job.Dataset{Path: path})
-	runtime.ReadMemStats(&after)
+	var got []Record
+	var errs []error
+	allocated := allocatedBy(func() { got, errs = readRecords(t, job.Dataset{Path: path}) }) / 1e6
 
 	if got != nil || len(errs) != 1 || !strings.Contains(errs[0].Error(), want) || strings.Contains(errs[0].Error(), "broken") {
 		t.Errorf("%s: %d records, errors %v; want only an error with %q", path, len(got), errs, want)
 	}
-	if allocated := (after.TotalAlloc - before.TotalAlloc) / 1e6; allocated > mostMB {
+	if allocated > mostMB {
 		t.Errorf("%s: %d MB were allocated; want at most %d", path, allocated, mostMB)
 	}
 }
@@ -193,6 +191,16 @@ func TestLargePagesAreRefusedBeforeTheyAreDecoded(t *testing.T) {
 }
 
 func TestLimitsOfOneRow(t *testing.T) {
+	t.Run("digits", func(t *testing.T) {
+		var b bytes.Buffer
+		w := parquet.NewWriter(&b, parquet.NewSchema("x", parquet.Group{"price": parquet.Decimal(1e8, 1e8, parquet.ByteArrayType)}))
+		_, err := w.WriteRows([]parquet.Row{{parquet.ByteArrayValue([]byte{1}).Level(0, 0, 0)}})
+		if err := errors.Join(err, w.Close()); err != nil {
+			t.Fatal(err)
+		}
+		expectRefusal(t, file(t, "x.parquet", b.String()), `row 1: field "price" is a decimal number of more than 1000 digits`, 10)
+	})
+
 	t.Run("values", func(t *testing.T) {
 		lower(t, &maxValues, 20) // More are reached only with those inside JSON.
 		for _, name := range []string{"chats.parquet", "saved"} {

@@ -74,9 +74,12 @@ func (b *rowBuilder) float(field string, x float64, bits int) any {
 
 // decimal converts the number x * 10^-scale.
 func (b *rowBuilder) decimal(field string, x *big.Int, scale int) any {
-	const maxBits = 1 << 12 // far above any writer's precision; the time of the conversion grows faster than the length
-	if x.BitLen() > maxBits {
-		b.fail("field %q is a decimal number of more than %d bits", field, maxBits)
+	const (
+		maxDigits    = 1000 // far above any writer's precision; the time of the conversion grows faster than the length
+		bitsPerDigit = 4    // at most
+	)
+	if x.BitLen() > maxDigits*bitsPerDigit || max(scale, -scale) > maxDigits {
+		b.fail("field %q is a decimal number of more than %d digits", field, maxDigits)
 		return nil
 	}
 

@@ -88,7 +88,6 @@ func (w *Writer) Add(r Record, bad *Error) error {
 	e.Int(len(w.files) - 1)
 	e.Text(r.From)
 	e.Bool(r.Continued)
-	e.Bool(r.AllFields)
 	cache.EncodeSlice(e, r.Answers, e.Text)
 
 	e.Bool(bad != nil)
@@ -278,7 +277,6 @@ func (s *Stored) Record(i int) (r Record, err error) {
 	r.File = &file.File
 	r.From = d.Text()
 	r.Continued = d.Bool()
-	r.AllFields = d.Bool()
 	r.Answers = cache.DecodeSlice(d, d.Text)
 	if isBad := d.Bool(); isBad {
 		err = &Error{From: d.Text(), Err: errors.New(d.Text())}

@@ -38,7 +38,7 @@ def write_types():
         "single": (0.1, pa.float32()),
         "double": (1e300, pa.float64()),
         "decimal32": (Decimal("-0.002"), pa.decimal32(5, 3)),
-        "decimal64": (Decimal("7"), pa.decimal64(12, 0)),
+        "decimal64": (Decimal(7), pa.decimal64(12, 0)),
         "decimal128": (Decimal("-123.45"), pa.decimal128(20, 2)),
         "decimal256": (Decimal("1.50"), pa.decimal256(50, 2)),
         "date32": (date(2024, 1, 2), pa.date32()),
