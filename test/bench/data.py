@@ -3,7 +3,8 @@
     data.py CARILLON DATA OUT [BEFORE]
 
 DATA has the files that synthetic.py reads. OUT keeps the generated files for the next run, and needs 10 GB. BEFORE is another build of
-Carillon to compare with.
+Carillon to compare with. With CHATS=N in the environment, it only times the preparation of N chats in each format. REPEATS is the number
+of runs.
 """
 import os
 import re
@@ -11,12 +12,12 @@ import shutil
 import statistics
 import subprocess
 import sys
-from itertools import islice
 from pathlib import Path
 
 import synthetic
 
-REPEATS = 3
+REPEATS = int(os.environ.get("REPEATS", 3))
+CHATS = int(os.environ.get("CHATS", 100_000))
 
 # It prints the CPU seconds of loading and mapping, without the imports.
 PEER = """
@@ -32,9 +33,24 @@ def tokenize(batch):
 datasets.disable_progress_bars()
 with tempfile.TemporaryDirectory() as cache:
     start = time.process_time()
-    d = datasets.load_dataset("json", data_files=sys.argv[2], split="train", cache_dir=cache)
-    d.map(tokenize, batched=True, remove_columns=d.column_names)
+    path = sys.argv[2]
+    if path.endswith(".saved"):
+        d = datasets.load_from_disk(path)
+    else:
+        d = datasets.load_dataset("json" if path.endswith(".jsonl") else "parquet", data_files=path, split="train", cache_dir=cache)
+
+    # Without a name of its own, the result would be cached in a saved directory, and the next run would find it there.
+    d.map(tokenize, batched=True, remove_columns=d.column_names, cache_file_name=cache + "/mapped.arrow")
     print(time.process_time() - start)
+"""
+
+CONVERT = """
+import sys, tempfile
+import datasets
+
+with tempfile.TemporaryDirectory() as cache:
+    d = datasets.Dataset.from_json(sys.argv[1], cache_dir=cache)
+    (d.to_parquet if sys.argv[2] == "parquet" else d.save_to_disk)(sys.argv[3])
 """
 
 
@@ -62,11 +78,17 @@ def chats(count):
     path = out / f"chats-{count}.jsonl"
     if not path.exists():
         partial = path.with_suffix(".partial")
-        if count == 1_000_000:
-            synthetic.Writer(data).write_chats(partial, count)
-        else:
-            with open(chats(1_000_000)) as source, open(partial, "w") as f:
-                f.writelines(islice(source, count))
+        synthetic.Writer(data).write_chats(partial, count)
+        partial.rename(path)
+    return path
+
+
+def converted(source, kind):
+    """Returns the chats of a file as datasets writes them. kind is parquet, or saved for a directory of Arrow files."""
+    path = source.with_suffix("." + kind)
+    if not path.exists():
+        partial = source.with_suffix(f".{kind}-partial")
+        measure(sys.executable, "-c", CONVERT, source, kind, partial)
         partial.rename(path)
     return path
 
@@ -88,19 +110,31 @@ def row(what, result):
     print(f"| {what} | {result} |", flush=True)
 
 
+def compare_preparing(what, path):
+    """Prints the time of preparing a dataset beside the peer's, and that of the next command on it."""
+    median = statistics.median
+
+    runs = []
+    for _ in range(REPEATS):
+        peer = float(measure(sys.executable, "-c", PEER, model, path)[2].split()[-1])
+        first = preview(carillon, path)[0]
+        runs.append((peer, first, preview(carillon, path, cached=True)[0]))
+
+    peer, first, second = (median(column) for column in zip(*runs))
+    row(f"preparing {what}, beside `datasets.map`", f"{median(f / p for p, f, _ in runs):.2f} ({first:.1f} s and {peer:.1f} s)")
+    row("the next command on them, beside the first", f"{median(s / f for _, f, s in runs):.3f} ({second:.1f} s)")
+
+
 def main():
     median = statistics.median
     print(f"| CPU seconds: medians of {REPEATS} alternating runs | |\n|---|---|")
 
-    runs = []
-    for _ in range(REPEATS):
-        peer = float(measure(sys.executable, "-c", PEER, model, chats(100_000))[2].split()[-1])
-        first = preview(carillon, chats(100_000))[0]
-        runs.append((peer, first, preview(carillon, chats(100_000), cached=True)[0]))
-
-    peer, first, second = (median(column) for column in zip(*runs))
-    row("preparing 100,000 chats, beside `datasets.map`", f"{median(f / p for p, f, _ in runs):.2f} ({first:.1f} s and {peer:.1f} s)")
-    row("the next command on them, beside the first", f"{median(s / f for _, f, s in runs):.3f} ({second:.1f} s)")
+    source = chats(CHATS)
+    compare_preparing(f"{CHATS:,} chats", source)
+    compare_preparing("them from Parquet", converted(source, "parquet"))
+    compare_preparing("them from Arrow", converted(source, "saved"))
+    if "CHATS" in os.environ:
+        return
 
     for name, program in (("", carillon), (", before", before)):
         if program:
