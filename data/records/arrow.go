@@ -90,7 +90,10 @@ func openArrow(file *File, in *io.SectionReader) (columnarTable, error) {
 
 // explain returns the error for one of the library, which does not keep the allocator's in its chain.
 func (a *arrowRows) explain(err error) error {
-	return cmp.Or(a.allocator.err, brokenError("Arrow", err))
+	if a.allocator.err != nil {
+		return a.allocator.err
+	}
+	return brokenError("Arrow", err)
 }
 
 func (a *arrowRows) advance() error {

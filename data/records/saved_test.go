@@ -1,7 +1,7 @@
 package records
 
 import (
-	"cmp"
+	"errors"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -82,10 +82,10 @@ func TestDirectoriesFromSaveToDisk(t *testing.T) {
 			root := t.TempDir()
 			err := os.CopyFS(root, os.DirFS(columnarPath("saved")))
 			for name, text := range tt.write {
-				err = cmp.Or(err, os.WriteFile(filepath.Join(root, name), []byte(text), 0o644))
+				err = errors.Join(err, os.WriteFile(filepath.Join(root, name), []byte(text), 0o644))
 			}
 			for _, name := range tt.remove {
-				err = cmp.Or(err, os.Remove(filepath.Join(root, name)))
+				err = errors.Join(err, os.Remove(filepath.Join(root, name)))
 			}
 			if err != nil {
 				t.Fatal(err)
