@@ -17,6 +17,13 @@ type AddedTokens struct {
 	SpecialTokens map[string][]string `json:"special_tokens,omitempty"`
 }
 
+// A NewToken is a token that the base model has not learned.
+type NewToken struct {
+	ID int32 `json:"id"`
+	// Pieces are the tokens that the base model has for its text. Its rows start as the mean of theirs. Without any, they start as they are.
+	Pieces []int32 `json:"pieces,omitempty"`
+}
+
 // AdditionalSpecialTokens is the key of AddedTokens.SpecialTokens for the tokens without a role of their own.
 const AdditionalSpecialTokens = "additional_special_tokens"
 

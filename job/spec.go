@@ -33,8 +33,8 @@ type Model struct {
 	// method full.
 	ReinitWeights bool `json:"reinit_weights"`
 	AddedTokens
-	// NewTokenIDs are the tokens that the job teaches its base model, in order: the added ones, and those that it has never learned.
-	NewTokenIDs []int32 `json:"new_token_ids,omitempty"`
+	// NewTokens are the tokens that the job teaches its base model, by id: the added ones, and those that it has never learned.
+	NewTokens []NewToken `json:"new_tokens,omitempty"`
 
 	// BF16 multiplies matrices in bfloat16. Sums, norms, softmax and the trained parameters stay in float32. Only for GPUs
 	// and TPUs.

@@ -31,9 +31,14 @@ func (l LoRA) tokensOf(path string) []int {
 	return nil
 }
 
-// TokensIn returns the ids whose rows the tensor with a key has, in its order. The key ends in TrainableTokensSuffix.
-func (l LoRA) TokensIn(key string) []int {
-	return l.tokensOf(strings.TrimSuffix(key, TrainableTokensSuffix))
+// RowsIn returns the parameter of the base model of which the trainable tensor with a key replaces some rows, and the ids of these rows
+// in the tensor's order. ids is nil for any other tensor.
+func (l LoRA) RowsIn(key string) (parameter string, ids []int) {
+	owner, hasRows := strings.CutSuffix(strings.TrimPrefix(key, peftPrefix), TrainableTokensSuffix)
+	if !hasRows {
+		return "", nil
+	}
+	return owner + ".weight", l.tokensOf(owner)
 }
 
 // HasTrainableToken reports whether trainable_token_indices has a token for the module at path.

@@ -26,11 +26,12 @@ type trainables struct {
 	task  task
 	seed  uint64
 
-	params  []Param
-	decls   []nn.Decl // the declaration of each of params
-	size    int
-	packs   []pack
-	buckets []bucket
+	params    []Param
+	decls     []nn.Decl   // the declaration of each of params
+	tokenRows []tokenRows // the rows of new tokens in each of params
+	size      int
+	packs     []pack
+	buckets   []bucket
 
 	// Session.mu guards the fields below and their memory.
 	weights []compute.Buffer // one device buffer per pack
@@ -60,8 +61,12 @@ func layOut(m *Model, method nn.Method, task task, o outline) *trainables {
 		if task.headRate > 0 && methods.InOutputLayer(d.Name) {
 			t.params[i].Rate = task.headRate
 		}
-		t.params[i].NewTokens = newTokenSpans(d, t.params[i].Offset, task.newTokens, m.arch.Describe(), method)
-		t.params[i].TokenRate = task.tokenRate
+
+		t.tokenRows = append(t.tokenRows, tokenRowsOf(d, task.newTokens, m.arch.Describe(), method))
+		if task.tokenRate > 0 {
+			t.params[i].NewTokens = t.tokenRows[i].spans(d, t.params[i].Offset)
+			t.params[i].TokenRate = task.tokenRate
+		}
 	}
 
 	size := bucketSize
@@ -86,8 +91,8 @@ func (t *trainables) close() error {
 }
 
 // Initial returns the trainable parameters before the first step. Parameters of the base model have their
-// pretrained values. Parameters of the method or of a new head have initial values that depend only on the seed
-// and their name. A new session starts with these values.
+// pretrained values, except in the rows of new tokens. Parameters of the method or of a new head have initial values that depend only
+// on the seed and their name. A new session starts with these values.
 func (s *Session) Initial() []float32 {
 	flat := make([]float32, s.trainables.size)
 	if err := s.trainables.readInitial(flat); err != nil {
@@ -118,6 +123,9 @@ func (t *trainables) readInitial(flat []float32) error {
 			dst := flat[t.params[i].Offset:][:d.Size()]
 			if err := t.readInitialTensor(r, d, dst); err != nil {
 				return err
+			}
+			if err := t.tokenRows[i].startFromPieces(baseValues{model: t.model}, d, dst); err != nil {
+				return fmt.Errorf("initial values of %s: %w", d.Key, err)
 			}
 		}
 		return nil

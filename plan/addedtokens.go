@@ -126,7 +126,7 @@ func (p *Plan) reservedTokens(ctx context.Context, env run.Env, tok *tokenizer.T
 	return ids, nil
 }
 
-// noteNewTokens records the tokens that get a learning rate of their own, and what its default depends on.
+// noteNewTokens records the tokens that get their own start and learning rate, and what the default of that rate depends on.
 func (p *Plan) noteNewTokens(ctx context.Context, env run.Env, tokens []int32) (err error) {
 	// An adapter has learned its tokens, and to random weights all tokens are equally new.
 	if len(tokens) == 0 || p.Spec.InitFrom != "" || p.Spec.ReinitWeights {
@@ -136,7 +136,10 @@ func (p *Plan) noteNewTokens(ctx context.Context, env run.Env, tokens []int32) (
 		return nil
 	}
 
-	p.facts.Base.NewTokens = tokens
+	if p.facts.Base.NewTokens, err = vocabulary.WithPieces(p.Spec.BaseModel, tokens); err != nil {
+		return err
+	}
+
 	p.facts.Base.TokenScale, err = withRows(ctx, env, func() (float64, error) { return model.TokenScale(p.Spec.BaseModel) })
 	return err
 }

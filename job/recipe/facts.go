@@ -58,9 +58,9 @@ type Base struct {
 	UntrainedEnd bool
 	// TrainableTokens are the ids of the tokens whose embeddings LoRA has to train, by module.
 	TrainableTokens map[string][]int
-	// NewTokens are the tokens that the job teaches the model, in order. TokenScale is then the root mean square of the model's weights
+	// NewTokens are the tokens that the job teaches the model, by id. TokenScale is then the root mean square of the model's weights
 	// for its other tokens, or 0 if its weights are missing.
-	NewTokens  []int32
+	NewTokens  []job.NewToken
 	TokenScale float64
 
 	// These fields describe the head that the job starts with, which may come from the adapter.

@@ -316,9 +316,8 @@ func (k *key) typeSchema(t reflect.Type) schema {
 // A field without a row could not be set, and a row without a reason or a policy is unfinished.
 func TestRowsAreComplete(t *testing.T) {
 	derived := []string{
-		"input", "target_scale", "new_head", "head_bias", "new_token_ids",
-		"group_rows", "stop_tokens", "reasoning_tags", "pause_after", "fork",
-		"upgrades",
+		"input", "target_scale", "new_head", "head_bias", "new_tokens", "group_rows", "stop_tokens", "reasoning_tags", "pause_after",
+		"fork", "upgrades",
 	}
 
 	structs := map[string]reflect.Type{"": reflect.TypeFor[job.Spec]()}

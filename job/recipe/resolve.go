@@ -243,7 +243,7 @@ func (r *resolver) setDerivedFields() {
 		s.TargetScale = saved.TargetScale
 		s.NewHead = saved.NewHead
 		s.HeadBias = saved.HeadBias
-		s.NewTokenIDs = saved.NewTokenIDs
+		s.NewTokens = saved.NewTokens
 		s.GroupRows = saved.GroupRows
 		s.StopTokens = saved.StopTokens
 		s.ReasoningTags = saved.ReasoningTags
@@ -255,7 +255,7 @@ func (r *resolver) setDerivedFields() {
 	s.TargetScale = r.facts.Data.TargetScale
 	s.NewHead = r.facts.Base.OtherHead
 	s.HeadBias = r.facts.Tokens.HeadBias
-	s.NewTokenIDs = r.facts.Base.NewTokens
+	s.NewTokens = r.facts.Base.NewTokens
 	s.GroupRows = r.facts.Tokens.GroupRows
 	s.StopTokens = r.facts.Tokens.StopTokens
 	s.ReasoningTags = r.facts.Tokens.ReasoningTags
@@ -267,7 +267,7 @@ func (r *resolver) setDerivedFields() {
 		s.TargetScale = parent.TargetScale
 		s.NewHead = parent.NewHead
 		s.HeadBias = parent.HeadBias
-		s.NewTokenIDs = parent.NewTokenIDs
+		s.NewTokens = parent.NewTokens
 	}
 
 	if r.facts.Data.Task != "" {

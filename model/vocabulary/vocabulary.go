@@ -257,3 +257,28 @@ func NewTokens(dir string) ([]int32, error) {
 	}
 	return ids, nil
 }
+
+// WithPieces returns some tokens of the model in dir, each with the tokens that its text had before Extend added it. A token that
+// Extend has not added gets none.
+func WithPieces(dir string, ids []int32) (tokens []job.NewToken, _ error) {
+	before, err := model.OpenTokenizer(hub.Unextended(dir))
+	if err != nil {
+		return nil, err
+	}
+	after, err := model.OpenTokenizer(dir)
+	if err != nil {
+		return nil, err
+	}
+
+	unknown, hasUnknown := before.UNK()
+	isUnknown := func(piece int32) bool { return hasUnknown && piece == unknown }
+
+	for _, id := range ids {
+		token := job.NewToken{ID: id}
+		if int(id) >= before.VocabSize() {
+			token.Pieces = slices.DeleteFunc(before.Encode(after.Token(id), nil), isUnknown)
+		}
+		tokens = append(tokens, token)
+	}
+	return tokens, before.Err()
+}

@@ -85,7 +85,7 @@ func (x *reproduction) firstStep() uint64 { return min(1, x.result.Last) }
 // changed, a difference in these settings is only a consequence, and is not reported.
 var derivedKeys = []string{
 	"sequence_len", "length_buckets", "max_target_length", "target_scale", "new_head", "head_bias", "head_learning_rate",
-	"pooling", "group_rows", "stop_tokens", "reasoning_tags", "new_token_ids", "token_learning_rate",
+	"pooling", "group_rows", "stop_tokens", "reasoning_tags", "new_tokens", "token_learning_rate",
 }
 
 func (x *reproduction) compareSettings() {

@@ -9,30 +9,31 @@ import (
 	"carillon"
 	"carillon/internal/safetensors"
 	"carillon/metrics"
+	"carillon/model"
 )
 
-// largestChange returns by how much training has changed a row of a tensor at most.
-func largestChange(before, after, tensor string, row int) (change float64) {
-	read := func(dir string) []float32 {
-		files := must(safetensors.OpenDir(dir))
-		defer files.Close()
-		return must(files.Rows(tensor, []int{row}))[0]
-	}
+// meanRow returns the mean of some rows of a model's tensor.
+func meanRow(dir, tensor string, ids ...int) []float64 {
+	files := must(safetensors.OpenDir(dir))
+	defer files.Close()
 
-	old := read(before)
-	for i, x := range read(after) {
-		change = max(change, math.Abs(float64(x-old[i])))
+	rows := must(files.Rows(tensor, ids))
+	mean := make([]float64, len(rows[0]))
+	for _, row := range rows {
+		for i, x := range row {
+			mean[i] += float64(x) / float64(len(rows))
+		}
 	}
-	return change
+	return mean
 }
 
 // Adam's first step moves each weight that has a gradient by its learning rate.
-func TestOnlyNewTokensTrainAtTheirOwnRate(t *testing.T) {
+func TestNewTokensStartFromTheirPiecesAndHaveTheirOwnRate(t *testing.T) {
 	t.Parallel()
 
 	const rate, tokenRate = 1e-3, 0.05
 	const embeddings, head = "model.embed_tokens.weight", "lm_head.weight"
-	const oldToken, endToken, startToken = 'b', 260, 261
+	const oldToken, endToken, startToken = 98, 260, 261
 
 	for _, tt := range []struct {
 		set     string
@@ -47,7 +48,8 @@ func TestOnlyNewTokensTrainAtTheirOwnRate(t *testing.T) {
 			t.Parallel()
 
 			set := append([]string{tt.set, "learning_rate=1e-3", "token_learning_rate=0.05", "lr_scheduler=constant"}, chatML...)
-			recipe := recipeOfRecord(t, tinyDecoder(t, false, 0), chatRecord, set...)
+			base := tinyDecoder(t, false, 0)
+			recipe := recipeOfRecord(t, base, chatRecord, set...)
 			p, _ := planAndNotes(t, recipe)
 
 			result := trained(t, recipe).Export
@@ -57,14 +59,24 @@ func TestOnlyNewTokensTrainAtTheirOwnRate(t *testing.T) {
 				result = merged
 			}
 
-			check := func(tensor string, row int, want float64) {
-				if got := largestChange(p.Spec.BaseModel, result, tensor, row); math.Abs(got-want) > want/100 {
-					t.Errorf("row %d of %s has moved by %g, want %g", row, tensor, got, want)
+			check := func(tensor string, row int, text string, want float64) {
+				var pieces []int
+				for _, id := range must(model.OpenTokenizer(base)).Encode(text, nil) {
+					pieces = append(pieces, int(id))
+				}
+
+				moved := 0.0
+				start := meanRow(base, tensor, pieces...)
+				for i, x := range meanRow(result, tensor, row) {
+					moved = max(moved, math.Abs(x-start[i]))
+				}
+				if math.Abs(moved-want) > want/100 {
+					t.Errorf("row %d of %s is %g away from the pieces of %q, want %g", row, tensor, moved, text, want)
 				}
 			}
-			check(embeddings, startToken, tokenRate)
-			check(head, endToken, tokenRate)
-			check(head, oldToken, tt.oldRate)
+			check(embeddings, startToken, "<|im_start|>", tokenRate)
+			check(head, endToken, "<|im_end|>", tokenRate)
+			check(head, oldToken, must(model.OpenTokenizer(base)).Decode([]int32{oldToken}), tt.oldRate)
 		})
 	}
 }
@@ -108,7 +120,7 @@ func TestAModelThatNeverWritesItsNewTokensDoesNotBeatTheBaseModel(t *testing.T) 
 		return trained(t, recipeOfRecord(t, base, records.String(), set...)).Scores
 	}
 
-	failed := scoresWith("token_learning_rate=0")
+	failed := scoresWith("token_learning_rate=0.005")
 	if c := failed.Strongest(); c.Gain() <= c.Margin || c.Standing != metrics.Unclear || c.AnswerFault == "" {
 		t.Errorf("the verdict is %q, want a lead that does not count", failed.Verdict())
 	}
@@ -117,6 +129,6 @@ func TestAModelThatNeverWritesItsNewTokensDoesNotBeatTheBaseModel(t *testing.T) 
 	}
 
 	if learned := scoresWith("token_learning_rate=0.1"); learned.Strongest().Standing != metrics.Better {
-		t.Errorf("with a rate of their own, the verdict is %q", learned.Verdict())
+		t.Errorf("with a higher rate, the verdict is %q", learned.Verdict())
 	}
 }
