@@ -103,7 +103,8 @@ func TestParametersMayBeJSONText(t *testing.T) {
 		x, err := exampleOf(t, record, true)
 
 		got := fmt.Sprint(err)
-		if tools, _ := json.Marshal(x.Tools); err == nil {
+		if err == nil {
+			tools, _ := json.Marshal(x.Tools)
 			got = string(tools)
 		}
 		if !strings.Contains(got, want) {
