@@ -16,8 +16,8 @@ func TestEachValidationDatasetHasItsLoss(t *testing.T) {
 	t.Parallel()
 
 	training := labelSets.file(t, 100, 12, "")
-	first := labelSets.file(t, 10, 12, "")
-	second := labelSets.file(t, 30, 6, "")
+	first := labelSets.file(t, 210, 12, "")
+	second := labelSets.file(t, 330, 6, "")
 
 	train := func(nodes int, files ...string) (*carillon.Run, train.Metrics) {
 		tests := "test_datasets=[{path: " + strings.Join(files, "}, {path: ") + "}]"
