@@ -14,6 +14,7 @@ import (
 	"carillon/data/guess"
 	"carillon/data/records"
 	"carillon/data/schema"
+	"carillon/job"
 )
 
 // maxBadRowErrors is the number of bad records whose errors a report shows. Further bad records are only counted.
@@ -159,13 +160,11 @@ func (c *collector) findSchema(ctx context.Context, labels []string, o guess.Opt
 	return nil
 }
 
-// unusedMarks returns the columns that may say how much a record counts, and have no other role. If the recipe names its input, the
-// columns with everyday names are taken for data that it has left out.
+// unusedMarks returns the columns that may say how much a record counts, and have no other role.
 func (c *collector) unusedMarks() (marks []schema.RecordMark) {
 	for _, m := range schema.RecordMarks {
 		column := c.source.Reading.Column(m.Column)
-		isLeftOut := m.IsEveryday && c.InputColumns() != nil
-		if column != nil && column.Role == guess.NotUsed && !isLeftOut {
+		if column != nil && column.Role == guess.NotUsed {
 			marks = append(marks, m)
 		}
 	}
@@ -266,7 +265,7 @@ func (c *collector) addExample(found *collected, k int, r records.Record) error 
 
 	for _, mark := range c.rules.marks {
 		if err := mark.Check(r); err != nil {
-			return err
+			return job.FixableInDataset(err, "remove_columns", strings.Join(append(slices.Clip(c.RemoveColumns), mark.Column), ","))
 		}
 	}
 

@@ -18,6 +18,7 @@ func (c *Corpus) inputFormat(ctx context.Context) (job.InputFormat, error) {
 	if len(c.report.Sources) > 0 {
 		d = c.report.Sources[0].Dataset
 		d.Path = ""
+		d.RemoveColumns = nil
 		d.MaxExpandedGB = 0
 	}
 	f := job.InputFormat{

@@ -128,10 +128,20 @@ func TestTheMarksOfMessagesAndPartsAreHonoredOrRefused(t *testing.T) {
 			record: talk(ask, says("assistant", `{"é": [1.0, null], "a": "<"}`, "")),
 			want:   `u:Q$a:⟦{"é": [1.0, null], "a": "<"}$⟧`,
 		},
-		"a list":   {record: answer(`{"type": "city", "text": "Rome"}`), want: `u:Q$a:⟦[{"type": "city", "text": "Rome"}]$⟧`},
-		"strings":  {record: answer(`"a"`, `"b"`), want: `u:Q$a:⟦["a", "b"]$⟧`},
-		"no items": {record: answer(), want: `u:Q$a:⟦[]$⟧`},
-		"one part": {record: talk(ask, says("assistant", part("four", ""), "")), want: "u:Q$a:⟦four$⟧"},
+		"a list":  {record: answer(`{"type": "city", "text": "Rome"}`), want: `u:Q$a:⟦[{"type": "city", "text": "Rome"}]$⟧`},
+		"strings": {record: answer(`"a"`, `"b"`), want: `u:Q$a:⟦ab$⟧`},
+		"numbers": {record: answer("1", "2"), want: `u:Q$a:⟦[1, 2]$⟧`},
+		"one excluded part": {
+			record: talk(ask, says("assistant", `{"type": "output_text", "text": "five", "train": false}`, ""), ask, four),
+			want:   "u:Q$a:five$u:Q$a:⟦four$⟧",
+		},
+		"one part without a type": {record: talk(ask, says("assistant", `{"text": "five", "train": false}`, "")), want: "error: part 1"},
+		"one part with a scale": {
+			record: talk(ask, says("assistant", part("five", `, "loss_scale": 0`), "")), want: `error: part 1: field "loss_scale"`,
+		},
+		"one image":      {record: talk(ask, says("assistant", `{"type": "image_url", "image_url": "x"}`, "")), want: "error: expected text"},
+		"a text as data": {record: talk(ask, says("assistant", `{"text": "a"}`, "")), want: `u:Q$a:⟦{"text": "a"}$⟧`},
+		"one part":       {record: talk(ask, says("assistant", part("four", ""), "")), want: "u:Q$a:⟦four$⟧"},
 		"an object as an output": {
 			record: `{"instruction": "Q", "output": {"é": [1.0, null], "a": "<"}}`, change: "datasets.0.type=instruction",
 			want: `u:Q$a:⟦{"é": [1.0, null], "a": "<"}$⟧`,
@@ -160,11 +170,25 @@ func TestARecordCannotHaveItsOwnWeight(t *testing.T) {
 		{field: `"ignore": true`, want: `error: field "ignore" is true, which excludes the record`},
 		{field: `"weight": 2.5`, want: `error: field "weight" is 2.5, but a record cannot have a weight`},
 		{field: `"loss_mask": [0, 1]`, want: `error: field "loss_mask" may say which parts`},
-		{field: `"weight": 2.5`, changes: "datasets.0.input=prompt datasets.0.type=prompt_completion datasets.0.template=none", want: both},
-		{field: `"sample_weight": 2.5`, changes: "datasets.0.input=prompt", want: `error: field "sample_weight" is 2.5`},
+		{field: `"weight": 2.5`, changes: "datasets.0.remove_columns=weight", want: both},
+		{field: `"weight": 2.5`, changes: "datasets.0.input=prompt", want: `error: field "weight" is 2.5`},
 	} {
 		records := `{"prompt": "a", "completion": "b"}` + "\n" + `{"prompt": "c", "completion": "d", ` + tt.field + "}"
 		checkTrained(t, markedRows(t, "qwen2", records, strings.Fields(tt.changes)...), tt.want)
+	}
+}
+
+// A resumed job, an evaluation and a fork read the data again, from the resolved spec.
+func TestExcludedRecordsStayOutWhenTheDataIsReadAgain(t *testing.T) {
+	records := `{"prompt": "a", "completion": "b", "weight": 1}` + "\n" + `{"prompt": "c", "completion": "d", "weight": 0}`
+	r := must(recipeFor(t, "x.jsonl", records).With("on_bad_row=skip", "val_set_size=0"))
+
+	_, spec, err := planned(t, r, Model{Tokenizer: fixture(t, "qwen2"), ContextLength: 512}, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if n := must(Load(t.Context(), spec, nil)).Len(); n != 1 {
+		t.Errorf("%d examples, want 1", n)
 	}
 }
 

@@ -1,6 +1,9 @@
 package data
 
 import (
+	"context"
+
+	"carillon/data/records"
 	"carillon/job"
 	"carillon/job/tasks"
 )
@@ -17,7 +20,7 @@ type ReadSettings struct {
 	Graders  []job.Grader // GRPO's graders, which may need additional columns
 	Like     *job.Dataset // a dataset whose column settings serve as defaults; nil to infer them
 
-	checksMarks bool // the datasets are new to training, so a record that excludes itself or has a weight is bad
+	checksMarks bool // the datasets are trained on, so a record that excludes itself or has a weight is bad
 }
 
 // ReadSettingsOf returns how a job reads its data.
@@ -31,6 +34,13 @@ func ReadSettingsOf(spec job.Spec) ReadSettings {
 		Graders:  spec.Graders,
 		Like:     spec.Input.Dataset,
 	}
+}
+
+// trainingSettingsOf is ReadSettingsOf for the data that the job trains on, and not for a file that is scored in the same way.
+func trainingSettingsOf(ctx context.Context, spec job.Spec) ReadSettings {
+	settings := ReadSettingsOf(spec)
+	settings.checksMarks = !records.IsAsEarlier(ctx)
+	return settings
 }
 
 // taskSettings are the settings with which a task checks and prepares its examples.

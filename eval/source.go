@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"carillon/data/records"
 	"carillon/export/inspect"
 	"carillon/internal/hub"
 	"carillon/job"
@@ -155,12 +156,28 @@ func (s *Source) read(ctx context.Context, m *predict.Model) (*Data, error) {
 		return ReadValidation(ctx, m, *s.recipe, "")
 	}
 
-	d, err := readValidation(ctx, m, *s.recipe, s.run.ExamplesSHA256, s.run.MovedExamples())
+	d, err := s.readRun(ctx, m)
 	if errors.Is(err, ErrDataChanged) && len(s.changes) > 0 {
 		s.env.Emit(run.Warning{
 			Text: "with these settings the validation examples are not those of the run: THE MODEL MAY HAVE BEEN TRAINED ON THEM",
 		})
 		return ReadValidation(ctx, m, *s.recipe, "")
+	}
+	return d, err
+}
+
+// readRun reads the run's own validation set, as the version that has begun the run has read it.
+func (s *Source) readRun(ctx context.Context, m *predict.Model) (d *Data, _ error) {
+	read := func(ctx context.Context) (err error) {
+		d, err = readValidation(ctx, m, *s.recipe, s.run.ExamplesSHA256, s.run.MovedExamples())
+		return err
+	}
+
+	var err error
+	if s.run.IsOfEarlierVersion() {
+		err = records.OrAsEarlier(ctx, read)
+	} else {
+		err = read(ctx)
 	}
 	return d, err
 }

@@ -66,6 +66,8 @@ type Dataset struct {
 	Encoding string `json:"encoding,omitempty"`
 	// Sheet is the name of the sheet of an Excel file.
 	Sheet string `json:"sheet,omitempty"`
+	// RemoveColumns are columns to leave out of each record, such as a `weight` that is only data, and says nothing about the loss.
+	RemoveColumns []string `json:"remove_columns,omitempty"`
 	// MaxExpandedGB raises the [size that the files may expand to](datasets.md#limits), in GB. It is not part of the job identity.
 	MaxExpandedGB float64 `json:"max_expanded_gb,omitempty"`
 	// FieldNegative is the field with one or more negatives (documents that do not answer the query), for type
@@ -211,6 +213,7 @@ func (d Dataset) InFileOf(o Dataset) Dataset {
 	d.QuoteChar = o.QuoteChar
 	d.LabelPosition = o.LabelPosition
 	d.Field = o.Field
+	d.RemoveColumns = o.RemoveColumns
 	d.MaxExpandedGB = o.MaxExpandedGB
 	return d
 }

@@ -172,8 +172,11 @@ func (t *training) readUnchanged(ctx context.Context) error {
 		return err
 	}
 	if now.hash != t.data.hash && !t.hasUpgradedExamples(ctx, path) {
-		return fmt.Errorf("the data has changed since the job began (hash %.12s, was %.12s); "+
-			"the job has trained on the old data, so restore those files and run the command again", now.hash, t.data.hash)
+		advice := "the job has trained on the old data, so restore those files and run the command again"
+		if t.plan.ContinuesOtherVersion() {
+			advice += "; if they are unchanged, this version reads them differently, so evaluate the result on a file instead"
+		}
+		return fmt.Errorf("the data has changed since the job began (hash %.12s, was %.12s); %s", now.hash, t.data.hash, advice)
 	}
 
 	return t.describeData(ctx)

@@ -7,6 +7,5 @@ datasets:
     input: [words]
     output: tags
 split_by: contract # no contract is in both the training and the validation set
-remove_overlap: true # nor is a sentence that several contracts share
 method: lora
 output_dir: "runs/legal"

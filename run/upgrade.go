@@ -41,6 +41,12 @@ func (r *Run) UpgradedSpec() (job.Spec, error) {
 	})
 }
 
+// IsOfEarlierVersion reports whether a version that computes or reads differently from this one has begun the run.
+func (r *Run) IsOfEarlierVersion() bool {
+	spec, err := r.UpgradedSpec()
+	return err == nil && spec.IsUpgraded()
+}
+
 // RecordUpgrades replaces the run's own upgrades in its lineage. Those of its ancestors stay.
 func (r *Run) RecordUpgrades(upgrades []job.Upgrade) {
 	forks := slices.Clone(r.Lineage.Forks)

@@ -472,7 +472,7 @@ func TestDecideHasRowsForEveryRuleAndTheirOrder(t *testing.T) {
 			"no better evaluation for too long makes its step the last one", []change{bestIsOld(2)}, "end 4",
 			"the validation loss has not improved since step 2",
 		},
-		{"which must be saved, and no later evaluation counts", []change{bestIsOld(2), saved(2), node("n1", evaluated(6))}, "", ""},
+		{"which must be saved first", []change{bestIsOld(2), saved(2), node("n1", evaluated(6))}, "", ""},
 
 		{"the job stops if all members are leaving", []change{both(leaving)}, "stop", "every node is leaving"},
 		{"even if a spare is ready", []change{both(leaving), node("n3", nil)}, "stop", "every node is leaving"},

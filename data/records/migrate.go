@@ -13,7 +13,8 @@ import (
 )
 
 // This file reads the files of a job that an earlier version of Carillon has begun. Those versions accepted three encodings
-// without the key encoding, and did not record which they had found. They also kept the carriage returns of a plain text.
+// without the key encoding, and did not record which they had found. They also kept the carriage returns of a plain text, and
+// ignored what a record's columns say about its loss.
 
 // earlierReading is a way in which an earlier version may have read a job's files. Its value is the encoding of those that are not
 // UTF-8. It is "" for this version's way.
@@ -38,6 +39,9 @@ func OrAsEarlier(ctx context.Context, read func(context.Context) error) error {
 	}
 	return err
 }
+
+// IsAsEarlier reports whether ctx is one in which OrAsEarlier reads files as an earlier version did.
+func IsAsEarlier(ctx context.Context) bool { return earlierReadingOf(ctx) != "" }
 
 func earlierReadingOf(ctx context.Context) earlierReading {
 	e, _ := ctx.Value(earlierReadingKey{}).(earlierReading)

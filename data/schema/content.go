@@ -58,15 +58,13 @@ func (p *rowParser) content(fields map[string]any, role string, isCall bool) ([]
 		return nil, nil
 
 	case []any:
-		if len(v) == 0 && (isCall || role == "system") {
-			return nil, nil
-		}
-		if name == "parts" || slices.ContainsFunc(v, isPart) { // Gemini's parts may all be plain strings.
+		isData := func(item any) bool { return !isText(item) }
+		if name == "parts" || slices.ContainsFunc(v, isPart) || !slices.ContainsFunc(v, isData) {
 			return p.parts(name, v)
 		}
 
 	case ordered.Object:
-		if isTextPart(v) {
+		if isLonePart(v) {
 			return p.parts(name, []any{v})
 		}
 
@@ -84,9 +82,18 @@ func isPart(item any) bool {
 	return slices.Contains(textTypes, typ) || slices.Contains(otherTypes, typ) || hasOnlyText(object)
 }
 
-// isTextPart reports whether an object is a part of the type text, and nothing more.
-func isTextPart(object ordered.Object) bool {
-	return object.Map()["type"] == "text" && hasOnlyText(object)
+// isLonePart reports whether an object that is a whole content is a part, and not data: it has a part's type and what that type
+// calls for, or it is a text with a flag.
+func isLonePart(object ordered.Object) bool {
+	fields := object.Map()
+	typ, _ := fields["type"].(string)
+
+	if slices.Contains(otherTypes, typ) {
+		return fields[typ] != nil
+	}
+
+	isFlag := func(f ordered.Field) bool { return f.Value != nil && slices.Contains(lossFields, f.Key) }
+	return isText(fields["text"]) && (slices.Contains(textTypes, typ) || (hasOnlyText(object) && slices.ContainsFunc(object, isFlag)))
 }
 
 // hasOnlyText reports whether an object has a text, and no other field than those of a part.

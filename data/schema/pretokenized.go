@@ -160,7 +160,7 @@ func (p *rowParser) checkOtherFields(n, from, to int, hasLabels bool) {
 			}
 		default:
 			p.fail("field %q is a list of numbers beside %q, and may say what to train on: "+
-				"name it loss_mask if 0 means no loss, or remove it from the data", name, p.fields[keyText])
+				"name it loss_mask if 0 means no loss, or list it in remove_columns", name, p.fields[keyText])
 		}
 	}
 }

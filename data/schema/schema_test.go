@@ -32,15 +32,15 @@ func TestToolsInParquet(t *testing.T) {
 		return ordered.Object{{Key: "name", Value: "now"}, {Key: "arguments", Value: arguments}}
 	}
 
-	for _, allFields := range []bool{true, false} {
+	for _, isPadded := range []bool{true, false} {
 		p := rowParser{}
-		call := ordered.Object{{Key: "function", Value: object(allFields)}}
+		call := ordered.Object{{Key: "function", Value: object(isPadded)}}
 		m := chat.Message{Fields: ordered.Object{{Key: chat.CallsField, Value: []any{call}}}}
 		if err := p.convertCalls(&m); err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Contains(fmt.Sprint(m.Fields), "zone"); got == allFields {
-			t.Errorf("all fields %t: %v", allFields, m.Fields)
+		if got := strings.Contains(fmt.Sprint(m.Fields), "zone"); got == isPadded {
+			t.Errorf("padded %t: %v", isPadded, m.Fields)
 		}
 	}
 }

@@ -11,10 +11,8 @@ import (
 // RecordMark is a column that may say how much a whole record counts in the loss. All records of a dataset count the same, so such a
 // column can only confirm that.
 type RecordMark struct {
-	Column     string
-	IsEveryday bool // the name may as well describe the record's subject, such as a parcel's weight
-
-	kind markKind
+	Column string
+	kind   markKind
 }
 
 type markKind int
@@ -38,31 +36,28 @@ var RecordMarks = []RecordMark{
 	{Column: "train_mask", kind: factorMark},
 	{Column: "completion_mask", kind: factorMark},
 	{Column: "assistant_masks", kind: factorMark},
-	{Column: "weight", kind: factorMark, IsEveryday: true},
-	{Column: "weights", kind: factorMark, IsEveryday: true},
+	{Column: "weight", kind: factorMark},
+	{Column: "weights", kind: factorMark},
 	{Column: "train", kind: keepingMark},
 	{Column: "trainable", kind: keepingMark},
-	{Column: "training", kind: keepingMark, IsEveryday: true},
-	{Column: "learn", kind: keepingMark, IsEveryday: true},
-	{Column: "loss", kind: keepingMark, IsEveryday: true},
-	{Column: "mask", kind: excludingMark, IsEveryday: true},
-	{Column: "ignore", kind: excludingMark, IsEveryday: true},
-	{Column: "exclude", kind: excludingMark, IsEveryday: true},
+	{Column: "training", kind: keepingMark},
+	{Column: "learn", kind: keepingMark},
+	{Column: "loss", kind: keepingMark},
+	{Column: "mask", kind: excludingMark},
+	{Column: "ignore", kind: excludingMark},
+	{Column: "exclude", kind: excludingMark},
 }
 
 // Check returns a *records.Error if the column says that the record, or a part of it, does not count like the others.
 func (m RecordMark) Check(r records.Record) error {
 	value := r.Fields[m.Column]
 
-	advice := "remove or rename the field"
-	if m.IsEveryday {
-		advice = "rename the field, or name the model's columns with input"
-	}
+	const advice = "if the field is only data, list it in remove_columns"
 
 	if items, isList := records.ListOf(value); isList {
 		if slices.ContainsFunc(items, isOtherWeight) {
 			return records.Errorf(r.From, `field %q may say which parts of the record to train on, which is not supported: `+
-				`give a message or a part "train": false instead; otherwise %s`, m.Column, advice)
+				`give a message or a part "train": false instead; %s`, m.Column, advice)
 		}
 		return nil
 	}
@@ -72,10 +67,10 @@ func (m RecordMark) Check(r records.Record) error {
 	switch {
 	case isExcluded:
 		return records.Errorf(r.From, "field %q is %s, which excludes the record from training: remove such records, "+
-			"or set on_bad_row: skip; otherwise %s", m.Column, records.Text(value), advice)
+			"or set on_bad_row: skip; %s", m.Column, records.Text(value), advice)
 	case m.kind == factorMark && isOtherWeight(value):
 		return records.Errorf(r.From, "field %q is %.20s, but a record cannot have a weight of its own: "+
-			"put such records into a dataset with a weight; otherwise %s", m.Column, records.Text(value), advice)
+			"put such records into a dataset with a weight; %s", m.Column, records.Text(value), advice)
 	}
 	return nil
 }

@@ -86,6 +86,7 @@ func datasetKeys() []key {
 		{name: "datasets.field", doc: "the only list of objects", remote: anyValue},
 		{name: "datasets.encoding", doc: "UTF-8; a byte order mark takes precedence", remote: anyValue},
 		{name: "datasets.sheet", doc: "the first", remote: anyValue},
+		{name: "datasets.remove_columns", remote: anyValue},
 		{
 			name:            "datasets.max_expanded_gb",
 			doc:             "0.512, or 1,000 times the size of the files if that is more",

@@ -211,11 +211,10 @@ func (s *search) trainedIn(ctx context.Context, r *run.Run, spec job.Spec) ([]bo
 
 // corpusOf reads a run's examples again. spec is that of its recipe. It is an error if they have changed.
 func corpusOf(ctx context.Context, env run.Env, r *run.Run, spec job.Spec) (corpus *data.Corpus, _ error) {
-	if _, err := os.Stat(r.Path(run.SplitFile)); err == nil {
+	if !r.IsOfEarlierVersion() {
 		return readUnchanged(ctx, env, r, spec)
 	}
 
-	// The run may be of an earlier version.
 	err := records.OrAsEarlier(ctx, func(ctx context.Context) (err error) {
 		corpus, err = readUnchanged(ctx, env, r, spec)
 		return err

@@ -47,6 +47,8 @@ func TestRunsWithADetectedEncodingContinue(t *testing.T) {
 				t.Errorf("not evaluated: %s", r.NotEvaluated)
 			}
 
+			p.run(onGo("eval", tt.dir)...)
+
 			page := string(p.read(tt.dir + "/" + r.Files.Report))
 			if tt.dir == "table" && !strings.Contains(page, "café") {
 				t.Error("the report has no sample with café")
