@@ -162,9 +162,8 @@ func (c *collector) findSchema(ctx context.Context, labels []string, o guess.Opt
 
 // unusedMarks returns the columns that may say how much a record counts, and have no other role.
 func (c *collector) unusedMarks() (marks []schema.RecordMark) {
-	for _, m := range schema.RecordMarks {
-		column := c.source.Reading.Column(m.Column)
-		if column != nil && column.Role == guess.NotUsed {
+	for _, column := range c.source.Reading.Columns {
+		if m, ok := schema.MarkOf(column.Name); ok && column.Role == guess.NotUsed {
 			marks = append(marks, m)
 		}
 	}
@@ -265,7 +264,8 @@ func (c *collector) addExample(found *collected, k int, r records.Record) error 
 
 	for _, mark := range c.rules.marks {
 		if err := mark.Check(r); err != nil {
-			return job.FixableInDataset(err, "remove_columns", strings.Join(append(slices.Clip(c.RemoveColumns), mark.Column), ","))
+			column, _, _ := strings.Cut(mark.Column, ".")
+			return job.FixableInDataset(err, "remove_columns", strings.Join(append(slices.Clip(c.RemoveColumns), column), ","))
 		}
 	}
 

@@ -106,7 +106,10 @@ func TestTheMarksOfMessagesAndPartsAreHonoredOrRefused(t *testing.T) {
 			record: talk(says("system", `"S"`, no), ask, four), change: "train_on_inputs=true", want: "⟦u:⟧S\n\n⟦Q$a:four$⟧",
 		},
 
-		"a fraction":      {record: answer(part("four", `, "weight": 0.5`)), want: `error: part 1: field "weight": 0.5`},
+		"a fraction": {record: answer(part("four", `, "weight": 0.5`)), want: `error: part 1: field "weight": 0.5`},
+		"a flag in metadata": {
+			record: talk(ask, says("assistant", `"five"`, `, "metadata": {"train": false}`)), want: `error: field "metadata.train"`,
+		},
 		"an unknown flag": {record: answer(part("four", `, "lossMask": 0`)), want: `error: part 1: field "lossMask": it may say`},
 		"parts and detail": {
 			record: talk(ask, says("assistant", wrong, `, "train_detail": []`)), want: `error: field "train_detail": the parts`,
@@ -169,6 +172,15 @@ func TestARecordCannotHaveItsOwnWeight(t *testing.T) {
 		{field: `"weight": 0`, want: `error: field "weight" is 0, which excludes the record`},
 		{field: `"ignore": true`, want: `error: field "ignore" is true, which excludes the record`},
 		{field: `"weight": 2.5`, want: `error: field "weight" is 2.5, but a record cannot have a weight`},
+		{field: `"train_turns": [0, 1]`, want: `error: field "train_turns" may say which parts`},
+		{field: `"meta": {"loss_mask": [false, true]}`, want: `error: field "meta.loss_mask" may say which parts`},
+		{field: `"train_on": "last"`, want: `error: field "train_on" may say which parts`},
+		{field: `"loss_scale": "last_round"`, want: `error: field "loss_scale" may say which parts`},
+		{field: `"mask": "Assistant"`, want: `error: field "mask" may say which parts`},
+		{field: `"mask": "User"`, want: both},
+		{field: `"doTrain": false`, want: `error: field "doTrain" is false`},
+		{field: `"train_delay": 0`, want: both},
+		{field: `"has_mask": false`, want: both},
 		{field: `"loss_mask": [0, 1]`, want: `error: field "loss_mask" may say which parts`},
 		{field: `"weight": 2.5`, changes: "datasets.0.remove_columns=weight", want: both},
 		{field: `"weight": 2.5`, changes: "datasets.0.input=prompt", want: `error: field "weight" is 2.5`},

@@ -34,25 +34,26 @@ func (c *Corpus) Sides(ctx context.Context, earlier job.Sides) (job.Sides, error
 		return job.Sides{}, err
 	}
 
-	var contents, inputs, heldOut []uint64
+	var contents, inputs, heldOut, heldOutInputs []uint64
 	for _, e := range examples {
 		if e.Validation {
 			heldOut = append(heldOut, e.content().short())
+			heldOutInputs = append(heldOutInputs, e.input().short())
 			continue
 		}
 		contents = append(contents, e.content().short())
 		inputs = append(inputs, e.input().short())
 	}
 
-	contents = sortedSet(contents)
-	stillHeldOut := slices.DeleteFunc(slices.Clone(earlier.HeldOut), func(h uint64) bool {
-		_, isTrained := slices.BinarySearch(contents, h)
+	trained := sortedSet(contents, inputs)
+	neverTrained := slices.DeleteFunc(slices.Concat(earlier.HeldOut, heldOutInputs), func(h uint64) bool {
+		_, isTrained := slices.BinarySearch(trained, h)
 		return isTrained
 	})
 
 	return job.Sides{
 		Trained: sortedSet(earlier.Trained, contents, withoutGeneric(inputs)),
-		HeldOut: sortedSet(stillHeldOut, heldOut),
+		HeldOut: sortedSet(neverTrained, heldOut),
 	}, nil
 }
 
@@ -101,8 +102,20 @@ func splitsAlike(parent, fork ReadSettings) bool {
 //
 // It returns nil if that would leave a side empty. The job then warns of the examples that its parent has trained on.
 func (c *Corpus) onWrongSide(parent job.Sides, settings ReadSettings) (positions []int) {
-	isHeldOut := func(e entry) bool { return hasHash(parent.HeldOut, e.content()) }
 	isTrained := func(e entry) bool { return hasHash(parent.Trained, e.content()) || hasHash(parent.Trained, e.input()) }
+
+	isUnchanged := map[contentHash]bool{} // by input
+	for _, e := range c.examples {
+		if hasHash(parent.HeldOut, e.content()) {
+			isUnchanged[e.input()] = true
+		}
+	}
+
+	// An example whose answer has been corrected is known by its input.
+	isHeldOut := func(e entry) bool {
+		isCorrected := hasHash(parent.HeldOut, e.input()) && !isUnchanged[e.input()] && !isTrained(e)
+		return isCorrected || hasHash(parent.HeldOut, e.content())
+	}
 
 	hash := entry.content
 	if settings.NumFolds > 0 {

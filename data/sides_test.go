@@ -35,6 +35,24 @@ func numberedRecords(n int) (lines []string) {
 	return lines
 }
 
+func TestAForkKeepsTheSidesOfCorrectedExamples(t *testing.T) {
+	const keys = "val_set_size: 0.2"
+	parent, _, _ := openRecords(t, numberedRecords(60), keys, nil)
+
+	wasHeldOut := map[string]bool{}
+	for _, x := range whole(parent.examples) {
+		wasHeldOut[x.Prompt] = x.Validation
+	}
+
+	corrected := strings.Split(strings.ReplaceAll(strings.Join(numberedRecords(100), "\n"), "rings", "tolls"), "\n")
+	fork, _, _ := openRecords(t, corrected, keys, new(must(parent.Sides(t.Context(), job.Sides{}))))
+	for _, x := range whole(fork.examples) {
+		if before, isKnown := wasHeldOut[x.Prompt]; isKnown && before != x.Validation {
+			t.Errorf("%q has changed sides", x.Prompt)
+		}
+	}
+}
+
 func TestAForkOnAGrownFileKeepsEachExampleOnItsSide(t *testing.T) {
 	for _, keys := range []string{
 		"val_set_size: 0.2", "val_set_size: 12", "val_set_size: 12\nsplit_by: tower", "val_set_size: 0.2\nsplit_by: day",

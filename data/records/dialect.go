@@ -12,6 +12,9 @@ import (
 // later ones are more common inside cells.
 var delimiters = []string{"\t", "||", ";", ",", "|"}
 
+// rareDelimiters are never chosen, but a table of one column whose cells all have one is refused. Hive writes \x01.
+var rareDelimiters = []string{"::", "^", "~", "\x01", "，"}
+
 func delimiterName(delimiter string) string {
 	switch delimiter {
 	case "\t":
@@ -67,7 +70,7 @@ func (s sample) hasOneColumn() bool {
 // occur without a space after it, unlike in prose.
 func (s sample) delimiterInCells() string {
 	cells := column(s.rows, 0)
-	for _, delimiter := range delimiters {
+	for _, delimiter := range slices.Concat(delimiters, rareDelimiters) {
 		if haveUnspaced(cells, delimiter) {
 			return delimiter
 		}

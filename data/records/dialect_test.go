@@ -41,6 +41,8 @@ func TestOneColumnWithADelimiterIsRefused(t *testing.T) {
 		{"x.tsv", "Satz;Note\n" + strings.Repeat("so;so;1\n", 9), "x.tsv: the lines have semicolons"},
 		{"x.csv", "Satz;Note\n" + strings.Repeat("so;so;1\n", 9), "x.csv: the lines have semicolons"},
 		{"x.txt", "Satz;Note\n" + strings.Repeat("gut;1\nso;so;2\nschlecht;3\n", 9), "x.txt: the lines have semicolons"},
+		{"x.csv", "text^label\nup^a\ndown^b\n", `x.csv: the lines have "^"`},
+		{"x.tsv", "text::label\nup::a\ndown::b\n", `x.tsv: the lines have "::"`},
 		{"x.csv", "\"text,label\"\n\"up,a\"\n\"down,b\"\n", "x.csv: each line is one cell in quotes, with commas inside"},
 	} {
 		_, errs := readRecords(t, job.Dataset{Path: file(t, tt.name, tt.text)})
@@ -86,6 +88,15 @@ func TestTitleAboveUsualNames(t *testing.T) {
 			"Question|Answer / Where is it?|On its way / And my refund|Next week", "as a title")
 	}
 
+	// A title may be as wide as the table.
+	tickets := "where is my new card,card\nI have lost the card,card\n"
+	for _, title := range []string{"Export of tickets, March 2024\n\n", "Tickets,\nExported:,2024-03-01\n,\n"} {
+		checkRecords(t, job.Dataset{Path: file(t, "x.csv", title+"text,label\n"+tickets)},
+			"text|label / where is my new card|card / I have lost the card|card")
+	}
+	checkRecords(t, job.Dataset{Path: file(t, "x.csv", "Satz,Art\ncomment,positive\nwhat a fine day,positive\nno,negative\n")},
+		"Satz|Art / comment|positive / what a fine day|positive / no|negative")
+
 	// A first record that lacks a value is no title.
 	checkRecords(t, job.Dataset{Path: file(t, "x.csv", "text,label\nup,\nwhy,question\nhow,question\nso,answer\n")},
 		"text|label / up| / why|question / how|question / so|answer")
@@ -107,10 +118,21 @@ func TestLastRowWithTotals(t *testing.T) {
 
 	for _, text := range []string{table + "Total,94.48\n", "text,label\na,x\nb,y\nc,x\nd,y\nTotal,4\n"} {
 		got, errs := readRecords(t, job.Dataset{Path: file(t, "x.csv", text)})
-		if len(got) != 4 || len(errs) != 1 || !strings.HasPrefix(errs[0].Error(), "x.csv:6: the last row looks like a total") {
+		if len(got) != 4 || len(errs) != 1 || !strings.HasPrefix(errs[0].Error(), "x.csv:6: the row looks like a total") {
 			t.Errorf("%q: %d records, errors %v", text, len(got), errs)
 		}
 	}
+}
+
+func TestRowsBelowTheTotalsAreBad(t *testing.T) {
+	const table = "text,score\nfine,4.5\nbad,1\n"
+
+	all, errs := readRecords(t, job.Dataset{Path: file(t, "x.csv", table+"Total,5.5\nAverage,2.75\n,\nSource: survey,\n")})
+	if len(all) != 2 || len(errs) != 2 || !strings.HasPrefix(errs[0].Error(), "x.csv:5: a row below the totals in line 4") {
+		t.Errorf("%d records, and the errors %v; want 2, and those of the two rows below the totals", len(all), errs)
+	}
+
+	checkRecords(t, job.Dataset{Path: file(t, "x.csv", table+"total,3\ngood,4\n")}, "text|score / fine|4.5 / bad|1 / total|3 / good|4")
 }
 
 func TestWorkbookWithATitleAndATotal(t *testing.T) {

@@ -25,18 +25,27 @@ func hasHeader(rows []row) bool {
 }
 
 // titleRows returns how many rows of title precede the header, as is common in spreadsheets, or 0. Rows count as a
-// title if they are followed by a row that is clearly a header, and that has at least twice as many filled cells.
+// title if they are followed by a row that is clearly a header, and that has at least twice as many filled cells, or else the
+// first usual names.
 func titleRows(rows []row) int {
 	widest := 0
+	namesAbove := 0
+
 	for i, r := range rows[:min(len(rows), maxTitle+1)] {
 		filled := len(slices.DeleteFunc(slices.Clone(r.cells), isBlank))
-		mayBeHeader := i > 0 && filled >= 2*widest && !slices.ContainsFunc(r.cells, startsLikeNumber)
-		if mayBeHeader {
-			if votes, body := firstRowVotes(rows[i:]); votes+countUsualNames(r.cells) > 1 && body >= minBody {
+		names := countUsualNames(r.cells)
+
+		if i > 0 && !slices.ContainsFunc(r.cells, startsLikeNumber) {
+			votes, body := firstRowVotes(rows[i:])
+			isWider := filled >= 2*widest && votes+names > 1
+			isFirstWithNames := namesAbove == 0 && votes > 0 && areColumnNames(r.cells)
+			if (isWider || isFirstWithNames) && body >= minBody {
 				return i
 			}
 		}
+
 		widest = max(widest, filled)
+		namesAbove += names
 	}
 
 	return 0

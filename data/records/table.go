@@ -21,7 +21,7 @@ type table struct {
 	width     int      // number of cells per row, including omitted columns
 
 	bodyLine  int       // the rows before this line are the title and the header
-	totalLine int       // the line of a last row that has totals, or 0
+	totalLine int       // the line of a row near the end that has totals, or 0
 	badTotal  error     // the error to return for that row, if any
 	nextRow   rowCursor // yields the rows that are still to be returned as records
 }
@@ -29,7 +29,7 @@ type table struct {
 func newTable(f *File, rows rowSource, d job.Dataset) (*table, error) {
 	t := &table{file: f, nextRow: rows()}
 
-	top, last, err := t.topRows(rows)
+	top, bottom, err := t.outerRows(rows)
 	if err != nil {
 		return nil, err
 	}
@@ -49,13 +49,17 @@ func newTable(f *File, rows rowSource, d job.Dataset) (*table, error) {
 		defaultMark = ','
 	}
 
-	if t.width > 1 && last.line > t.bodyLine && mayBeTotal(last) {
-		t.totalLine = last.line
+	footer := t.footerOf(bottom)
+	if footer != nil {
+		t.totalLine = footer[0].line
 	}
+
 	tallies := t.tallyColumns(rows)
-	if t.totalLine > 0 && t.checkTotal(last, rows, tallies, defaultMark) {
+	if footer != nil && t.checkTotal(footer[0], rows, tallies, defaultMark) {
 		t.totalLine = 0
-		tallyRow(tallies, last)
+		for _, r := range footer {
+			tallyRow(tallies, r)
+		}
 	}
 
 	if err := t.nameColumns(tallies, top[0].line); err != nil {
@@ -65,22 +69,22 @@ func newTable(f *File, rows rowSource, d job.Dataset) (*table, error) {
 	return t, nil
 }
 
-// topRows returns the first non-empty rows, for header detection, and the last one. It returns an error if any row has too many
+// outerRows returns the first non-empty rows, for header detection, and the last ones. It returns an error if any row has too many
 // cells. It also adds a note to the file with the number of empty rows in the whole table.
-func (t *table) topRows(rows rowSource) (top []row, last row, _ error) {
+func (t *table) outerRows(rows rowSource) (top, bottom []row, _ error) {
 	empty := 0
 	width := 0
 	size := 0
 
 	for r := range rows.all {
 		if err := checkColumns(len(r.cells)); err != nil {
-			return nil, row{}, fmt.Errorf("%s:%d: %w", t.file.Name, r.line, err)
+			return nil, nil, fmt.Errorf("%s:%d: %w", t.file.Name, r.line, err)
 		}
 		if r.isEmpty() {
 			empty++
 			continue
 		}
-		last = r
+		bottom = append(bottom[max(0, len(bottom)+1-maxFooter):], r)
 
 		isEnough := len(top) >= maxTitle+comparedRows || len(top)*width > comparedCells || size > comparedBytes
 		if isEnough && len(top) > maxTitle+minBody {
@@ -97,7 +101,7 @@ func (t *table) topRows(rows rowSource) (top []row, last row, _ error) {
 	if empty > 0 {
 		t.file.note("%s left out", plural(empty, "empty row"))
 	}
-	return top, last, nil
+	return top, bottom, nil
 }
 
 // withoutTitle drops the rows above the header.
@@ -145,9 +149,9 @@ func (t *table) findHeader(top []row, d job.Dataset) error {
 	return nil
 }
 
-// isInBody reports whether a row is below the header, and neither empty nor a total.
+// isInBody reports whether a row is below the header, above the totals, and not empty.
 func (t *table) isInBody(r row) bool {
-	return r.line >= t.bodyLine && r.line != t.totalLine && !r.isEmpty()
+	return r.line >= t.bodyLine && (t.totalLine == 0 || r.line < t.totalLine) && !r.isEmpty()
 }
 
 // tallyColumns summarizes each column. The result is indexed like the cells of a row.
@@ -259,6 +263,10 @@ func (t *table) next() (Record, error) {
 		}
 		if r.line == t.totalLine && t.badTotal != nil {
 			return Record{}, t.badTotal
+		}
+		if t.totalLine > 0 && r.line > t.totalLine && !r.isEmpty() {
+			return Record{}, Errorf(fmt.Sprintf("%s:%d", t.file.Name, r.line), "a row below the totals in line %d: "+
+				"remove it, or move it up if it is a record", t.totalLine)
 		}
 	}
 }

@@ -20,12 +20,24 @@ func mayBeTotal(r row) bool {
 	return len(others) == 1 && totalLabel.MatchString(strings.TrimSpace(others[0]))
 }
 
-// checkTotal decides about the last row, for which mayBeTotal holds. tallies describe the rows above it.
+// maxFooter is the most rows that end a table from its totals on, such as an average and a note on the source.
+const maxFooter = 5
+
+// footerOf returns the table's last rows from the first one that may have totals, or nil.
+func (t *table) footerOf(bottom []row) []row {
+	i := slices.IndexFunc(bottom, func(r row) bool { return r.line > t.bodyLine && mayBeTotal(r) })
+	if i < 0 || t.width < 2 {
+		return nil
+	}
+	return bottom[i:]
+}
+
+// checkTotal decides about the first row of a footer. tallies describe the rows above it.
 //
 // If its numbers are the sums of their columns, it is left out. If they are like the others, it is a record, because "total" is also a
 // word. Otherwise it may be a total that is out of date, and it becomes a bad record.
-func (t *table) checkTotal(last row, rows rowSource, tallies []columnTally, defaultMark byte) (isRecord bool) {
-	sums := make([]columnSum, min(len(last.cells), t.width))
+func (t *table) checkTotal(total row, rows rowSource, tallies []columnTally, defaultMark byte) (isRecord bool) {
+	sums := make([]columnSum, min(len(total.cells), t.width))
 	for i := range sums {
 		sums[i] = columnSum{unit: tallies[i].unit(), mark: tallies[i].decimalMark(defaultMark)}
 	}
@@ -42,24 +54,24 @@ func (t *table) checkTotal(last row, rows rowSource, tallies []columnTally, defa
 	areSums := true
 	unusual := ""
 	for i, sum := range sums {
-		x, ok := sum.parse(last.cells[i])
+		x, ok := sum.parse(total.cells[i])
 		if !ok {
 			// A date, for example, is no sum.
-			areSums = areSums && !startsLikeNumber(strings.TrimSpace(last.cells[i]))
+			areSums = areSums && !startsLikeNumber(strings.TrimSpace(total.cells[i]))
 			continue
 		}
 
 		areSums = areSums && sum.isAbout(x)
 		if sum.isFarFrom(x) {
-			unusual = last.cells[i]
+			unusual = total.cells[i]
 		}
 	}
 
 	switch {
 	case areSums:
-		t.file.note("line %d left out, because it has the totals of the rows above it", last.line)
+		t.file.note("line %d left out, because it has the totals of the rows above it", total.line)
 	case unusual != "":
-		t.badTotal = Errorf(fmt.Sprintf("%s:%d", t.file.Name, last.line), "the last row looks like a total, with %q: "+
+		t.badTotal = Errorf(fmt.Sprintf("%s:%d", t.file.Name, total.line), "the row looks like a total, with %q: "+
 			"remove it, or move it up if it is a record", unusual)
 	default:
 		return true

@@ -29,6 +29,7 @@ var (
 // lossWords are words that suggest that an unknown field, such as loss_scale, controls the loss.
 var lossWords = append([]string{
 	"mask", "masks", "masked", "label", "labels", "ignore", "ignored", "exclude", "excluded", "trainable", "trained", "weights",
+	"skip", "supervised",
 }, lossFields...)
 
 // mayMarkLoss reports whether one of lossWords is in a field's name, such as loss_scale or lossScale.
@@ -36,7 +37,11 @@ func mayMarkLoss(name string) bool {
 	if name == "role" || name == "content" {
 		return false // Nearly all fields have these names.
 	}
+	return hasWordOf(lossWords, name)
+}
 
+// hasWordOf reports whether a field's name has one of some words.
+func hasWordOf(wanted []string, name string) bool {
 	var words strings.Builder
 	afterLower := false
 	for _, r := range name {
@@ -48,7 +53,7 @@ func mayMarkLoss(name string) bool {
 	}
 
 	all := strings.FieldsFunc(words.String(), func(r rune) bool { return strings.ContainsRune("_-. ", r) })
-	return slices.ContainsFunc(all, func(word string) bool { return slices.Contains(lossWords, word) })
+	return slices.ContainsFunc(all, func(word string) bool { return slices.Contains(wanted, word) })
 }
 
 func (p *rowParser) isFlag(name string) bool {
@@ -84,6 +89,9 @@ func (p *rowParser) markOf(object ordered.Object) (m mark, _ error) {
 				return m, fmt.Errorf("field %q: it may say what to train on: name it with %s if true means yes, or remove it from the data",
 					f.Key, keyTraining)
 			}
+			if name, ok := flagIn(f); ok {
+				return m, fmt.Errorf("field %q: it may say what to train on: move it out of %q", f.Key+"."+name, f.Key)
+			}
 			continue
 		}
 
@@ -100,6 +108,21 @@ func (p *rowParser) markOf(object ordered.Object) (m mark, _ error) {
 		}
 	}
 	return m, nil
+}
+
+// flagIn returns the name of a flag in the metadata of a message or a part, if it excludes that.
+func flagIn(f ordered.Field) (name string, ok bool) {
+	if f.Key != "metadata" && f.Key != "meta" {
+		return "", false
+	}
+
+	metadata, _ := f.Value.(ordered.Object)
+	for _, inner := range metadata {
+		if on, err := isOn(inner.Value); err == nil && !on && slices.Contains(lossFields, inner.Key) {
+			return inner.Key, true
+		}
+	}
+	return "", false
 }
 
 // markLoss sets what is trained of a message, from its role, its own fields, and the parts of its content.
