@@ -20,7 +20,7 @@ type AddedTokens struct {
 // A NewToken is a token that the base model has not learned.
 type NewToken struct {
 	ID int32 `json:"id"`
-	// Pieces are the tokens that the base model has for its text. Its rows start as the mean of theirs. Without any, they start as they are.
+	// Pieces are the tokens that the base model has for its text. Its rows start as the mean of theirs. Without any, they are kept.
 	Pieces []int32 `json:"pieces,omitempty"`
 }
 

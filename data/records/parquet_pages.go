@@ -140,6 +140,7 @@ func (p parquetPage) measure(b *budget) (values, size int64, _ error) {
 	const largestNumber = 8
 	width := int64(minValueSize)
 	switch {
+	//nolint:staticcheck // Older writers use PlainDictionary.
 	case encoding == format.RLEDictionary || encoding == format.PlainDictionary || encoding == format.Plain:
 	case p.column.Type().Kind() == parquet.FixedLenByteArray:
 		width = max(width, int64(p.column.Type().Length()))

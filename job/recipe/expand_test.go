@@ -11,7 +11,8 @@ import (
 // aliasedRecipe returns a recipe with n copies of a dataset, each with n roles that have the same n names.
 func aliasedRecipe(n int, name string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "base_model: b\nmethod: lora\ndatasets:\n- &d\n  path: d.jsonl\n  roles:\n    r: &l [%s]\n", strings.Repeat(name+",", n))
+	fmt.Fprintf(&b, "base_model: b\nmethod: lora\ndatasets:\n- &d\n  path: d.jsonl\n  roles:\n    r: &l [%s]\n",
+		strings.Repeat(name+",", n))
 	for i := range n {
 		fmt.Fprintf(&b, "    r%d: *l\n", i)
 	}

@@ -28,7 +28,7 @@ func optimizerKeys() []key {
 		},
 		{
 			name:   "token_learning_rate",
-			doc:    "[by the size of the embeddings and the number of steps](../guides/chat.md#new-tokens), if that is above `learning_rate`",
+			doc:    "[by the size of the embeddings and of the job](../guides/chat.md#new-tokens), if that is above `learning_rate`",
 			choose: chooseTokenLearningRate,
 			bounds: between(0, 1e6),
 			remote: anyValue,
