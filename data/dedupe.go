@@ -142,7 +142,8 @@ func normalized(text string) string {
 	out := make([]byte, 0, len(text))
 	needsSpace := false
 	for _, r := range norm.NFKC.String(text) {
-		if unicode.IsSpace(r) {
+		isSmallLetter := 'a' <= r && r <= 'z' // Most characters are, and need no table.
+		if !isSmallLetter && unicode.IsSpace(r) {
 			needsSpace = len(out) > 0
 			continue
 		}
@@ -151,7 +152,12 @@ func normalized(text string) string {
 			out = append(out, ' ')
 			needsSpace = false
 		}
-		out = utf8.AppendRune(out, unicode.ToLower(r))
+
+		if isSmallLetter {
+			out = append(out, byte(r))
+		} else {
+			out = utf8.AppendRune(out, unicode.ToLower(r))
+		}
 	}
 	return string(out)
 }

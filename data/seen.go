@@ -70,23 +70,33 @@ func (c *Corpus) checkOverlap(ctx context.Context, drop bool) error {
 		}
 	}
 
-	// A line that seemed to be boilerplate may become a leak once other examples with it are removed.
-	c.report.Overlap = 0
+	holders, err := c.examples.holdersOf(ctx, validation)
+	if err != nil {
+		return err
+	}
+
+	found := c.examples.judgeOverlap(validation, holders, 0)
+	c.report.Overlap = len(found.Leaks)
 	c.report.OverlapDropped = drop
-	for {
-		found, err := c.examples.overlapWith(ctx, validation)
-		if err != nil {
-			return err
+
+	// A line that seemed to be boilerplate may become a leak once other examples with it are removed.
+	removed := map[int]bool{}
+	for drop && found.Leaks != nil {
+		for _, i := range found.Leaks {
+			removed[i] = true
+		}
+		for h, examples := range holders {
+			holders[h] = slices.DeleteFunc(examples, func(i int) bool { return removed[i] })
 		}
 
+		found = c.examples.judgeOverlap(validation, holders, len(removed))
 		c.report.Overlap += len(found.Leaks)
-		if !drop || found.Leaks == nil {
-			c.trainedValidation = found.Trained
-			c.report.TrainedValidation = CountMarked(found.Trained)
-			return nil
-		}
-		c.examples.dropAt(found.Leaks)
 	}
+
+	c.examples.dropAt(slices.Sorted(maps.Keys(removed)))
+	c.trainedValidation = found.Trained
+	c.report.TrainedValidation = CountMarked(found.Trained)
+	return nil
 }
 
 // CheckOverlap returns an error if the default of remove_overlap has removed nearly all training examples. The validation set is then
@@ -115,8 +125,17 @@ func CountMarked(trained []bool) (n int) {
 
 // overlapWith compares the set's training examples with the scored ones.
 func (s exampleSet) overlapWith(ctx context.Context, scored []schema.Example) (overlap, error) {
+	holders, err := s.holdersOf(ctx, scored)
+	if err != nil {
+		return overlap{}, err
+	}
+	return s.judgeOverlap(scored, holders, 0), nil
+}
+
+// holdersOf returns the indexes of the set's training examples that have each form or line of the scored ones.
+func (s exampleSet) holdersOf(ctx context.Context, scored []schema.Example) (map[contentHash][]int, error) {
 	if len(scored) == 0 {
-		return overlap{}, nil
+		return nil, nil
 	}
 
 	asked := map[contentHash]bool{}
@@ -134,12 +153,16 @@ func (s exampleSet) overlapWith(ctx context.Context, scored []schema.Example) (o
 		}
 	}
 
-	holders, err := s.findInTraining(ctx, asked, kinds)
-	if err != nil {
-		return overlap{}, err
+	return s.findInTraining(ctx, asked, kinds)
+}
+
+// judgeOverlap decides which holders leak a scored example. removed is the number of the set's examples that holders has lost.
+func (s exampleSet) judgeOverlap(scored []schema.Example, holders map[contentHash][]int, removed int) overlap {
+	if len(scored) == 0 {
+		return overlap{}
 	}
 
-	generic := s.genericForms(scored, holders)
+	generic := s.genericForms(scored, holders, removed)
 	found := overlap{Trained: make([]bool, len(scored))}
 	leaked := map[contentHash]bool{}
 	for i, x := range scored {
@@ -154,11 +177,11 @@ func (s exampleSet) overlapWith(ctx context.Context, scored []schema.Example) (o
 	}
 	slices.Sort(found.Leaks)
 	found.Leaks = slices.Compact(found.Leaks)
-	return found, nil
+	return found
 }
 
 // genericForms marks the forms of scored examples that so many different examples have that they identify none.
-func (s exampleSet) genericForms(scored []schema.Example, holders map[contentHash][]int) map[contentHash]bool {
+func (s exampleSet) genericForms(scored []schema.Example, holders map[contentHash][]int, removed int) map[contentHash]bool {
 	generic := map[contentHash]bool{}
 	withInput := map[contentHash]int{}
 
@@ -177,7 +200,7 @@ func (s exampleSet) genericForms(scored []schema.Example, holders map[contentHas
 	}
 
 	// The split spreads a generic prompt's examples over both sides, by the same rule.
-	all := len(s) - s.countValidation() + len(scored)
+	all := len(s) - removed - s.countValidation() + len(scored)
 	for input, n := range withInput {
 		generic[input] = isGeneric(n+len(holders[input]), all)
 	}

@@ -20,11 +20,10 @@ func (f *file) build() (*Tokenizer, error) {
 	}
 
 	t := &Tokenizer{
-		tokens:    make([]token, size),
-		ids:       map[string]int32{},
-		names:     f.Model.Vocab.ids,
-		special:   map[string]int32{},
-		wordCache: map[string][]int32{},
+		tokens:  make([]token, size),
+		ids:     map[string]int32{},
+		names:   f.Model.Vocab.ids,
+		special: map[string]int32{},
 	}
 
 	isByteBPE, err := t.setComponents(f)

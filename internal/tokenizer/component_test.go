@@ -20,7 +20,7 @@ func (r *recorder) firstChunk(word string) int {
 // wordsOf returns the words of a text after the given steps.
 func wordsOf(steps []preTokenizer, text string) []string {
 	r := &recorder{words: []string{}}
-	t := &Tokenizer{preTokenizers: steps, model: r, chunker: r, keepInvalidUTF8: true, wordCache: map[string][]int32{}}
+	t := &Tokenizer{preTokenizers: steps, model: r, chunker: r, keepInvalidUTF8: true}
 	t.Encode(text, nil)
 	return r.words
 }

@@ -2,7 +2,6 @@ package tokenizer
 
 import (
 	"strings"
-	"sync"
 	"sync/atomic"
 )
 
@@ -27,9 +26,8 @@ type Tokenizer struct {
 	source       []byte  // content of tokenizer.json
 	config       *config // the other files
 
-	err       atomic.Pointer[error] // set when a text first exceeds a limit on time or memory
-	mu        sync.RWMutex          // guards wordCache
-	wordCache map[string][]int32
+	err   atomic.Pointer[error] // set when a text first exceeds a limit on time or memory
+	words wordCache
 }
 
 type token struct {
@@ -38,13 +36,6 @@ type token struct {
 	special bool
 	added   bool
 }
-
-// maxWords is the number of words at which the cache is emptied. It is far more than the number of different words
-// that recur in natural text or source code.
-const maxWords = 1 << 18
-
-// longWord is the length of the longest cached word: longer ones rarely repeat.
-const longWord = 256
 
 // VocabSize returns the largest id plus one.
 func (t *Tokenizer) VocabSize() int { return len(t.tokens) }
@@ -103,32 +94,14 @@ func (t *Tokenizer) encodeWord(word string, dst []int32) []int32 {
 
 // encodeCached appends the ids of a word or chunk, from the cache if they are there.
 func (t *Tokenizer) encodeCached(word string, dst []int32) []int32 {
-	t.mu.RLock()
-	ids, ok := t.wordCache[word]
-	t.mu.RUnlock()
-	if ok {
-		return append(dst, ids...)
+	if cached, ok := t.words.appendIDs(dst, word); ok {
+		return cached
 	}
 
 	from := len(dst)
 	dst = t.model.encode(word, dst)
-	t.cacheWord(word, dst[from:])
+	t.words.add(word, dst[from:])
 	return dst
-}
-
-func (t *Tokenizer) cacheWord(word string, ids []int32) {
-	if len(word) > longWord {
-		return
-	}
-
-	t.mu.Lock()
-	defer t.mu.Unlock()
-
-	if len(t.wordCache) >= maxWords {
-		clear(t.wordCache)
-	}
-	// The word is a substring of the input. Clone it, so that the cache does not keep the whole input alive.
-	t.wordCache[strings.Clone(word)] = append([]int32(nil), ids...)
 }
 
 // Decode returns the text of ids, including special tokens. It ignores ids outside the
