@@ -87,9 +87,11 @@ func TestAForkOnAGrownFileKeepsItsAncestorsSplit(t *testing.T) {
 	}
 	grandchild := finish(forkOf(t, child, 4, 1, "", "max_steps=6", "datasets.0.path="+renamed))
 
+	heldOut := func(s job.Sides) int { return len(s.HeldOut) / 2 } // An example has the hashes of its content and of its input.
+
 	before, err := parent.Sides()
-	if err != nil || len(before.HeldOut) != 12 {
-		t.Fatalf("the parent has held out %d examples, want 12: %v", len(before.HeldOut), err)
+	if err != nil || heldOut(before) != 12 {
+		t.Fatalf("the parent has held out %d examples, want 12: %v", heldOut(before), err)
 	}
 
 	for _, r := range []*run.Run{child, grandchild} {
@@ -99,8 +101,8 @@ func TestAForkOnAGrownFileKeepsItsAncestorsSplit(t *testing.T) {
 		}
 
 		isTrained := func(h uint64) bool { return slices.Contains(sides.Trained, h) }
-		if slices.ContainsFunc(slices.Concat(before.HeldOut, sides.HeldOut), isTrained) || len(sides.HeldOut) != r.Examples.Validation {
-			t.Errorf("%s: examples have changed sides; %d are held out, of %d so far", r.Job, r.Examples.Validation, len(sides.HeldOut))
+		if slices.ContainsFunc(slices.Concat(before.HeldOut, sides.HeldOut), isTrained) || heldOut(sides) != r.Examples.Validation {
+			t.Errorf("%s: examples have changed sides; %d are held out, of %d so far", r.Job, r.Examples.Validation, heldOut(sides))
 		}
 		if warnings := strings.Join(r.Warnings, "\n"); strings.Contains(warnings, "trained on") {
 			t.Errorf("%s warns: %s", r.Job, warnings)
