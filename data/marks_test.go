@@ -142,7 +142,9 @@ func TestTheMarksOfMessagesAndPartsAreHonoredOrRefused(t *testing.T) {
 		"one part with a scale": {
 			record: talk(ask, says("assistant", part("five", `, "loss_scale": 0`), "")), want: `error: part 1: field "loss_scale"`,
 		},
-		"one image":      {record: talk(ask, says("assistant", `{"type": "image_url", "image_url": "x"}`, "")), want: "error: expected text"},
+		"one image": {
+			record: talk(ask, says("assistant", `{"type": "image_url", "image_url": "x"}`, "")), want: "error: expected text",
+		},
 		"a text as data": {record: talk(ask, says("assistant", `{"text": "a"}`, "")), want: `u:Q$a:⟦{"text": "a"}$⟧`},
 		"one part":       {record: talk(ask, says("assistant", part("four", ""), "")), want: "u:Q$a:⟦four$⟧"},
 		"an object as an output": {
