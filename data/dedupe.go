@@ -139,28 +139,39 @@ func inputOf(x schema.Example) contentHash {
 
 // normalized returns a text in NFKC and in lower case, with single spaces.
 func normalized(text string) string {
+	text = norm.NFKC.String(text)
+
 	out := make([]byte, 0, len(text))
-	needsSpace := false
-	for _, r := range norm.NFKC.String(text) {
-		isSmallLetter := 'a' <= r && r <= 'z' // Most characters are, and need no table.
-		if !isSmallLetter && unicode.IsSpace(r) {
-			needsSpace = len(out) > 0
-			continue
-		}
-
-		if needsSpace {
-			out = append(out, ' ')
-			needsSpace = false
-		}
-
-		if isSmallLetter {
-			out = append(out, byte(r))
+	previous := ' '
+	for _, r := range text {
+		if r < utf8.RuneSelf {
+			r = foldedASCII[r]
 		} else {
-			out = utf8.AppendRune(out, unicode.ToLower(r))
+			r = folded(r)
 		}
+
+		if r != ' ' || previous != ' ' {
+			out = utf8.AppendRune(out, r)
+		}
+		previous = r
 	}
-	return string(out)
+	return strings.TrimSuffix(string(out), " ")
 }
+
+// folded returns a character in lower case, or a space for any white space.
+func folded(r rune) rune {
+	if unicode.IsSpace(r) {
+		return ' '
+	}
+	return unicode.ToLower(r)
+}
+
+var foldedASCII = func() (table [utf8.RuneSelf]rune) {
+	for r := range table {
+		table[r] = folded(rune(r))
+	}
+	return table
+}()
 
 // asHashed prepares an example for hashing. A GRPO prompt has no answer, so the columns that its graders read, such as the
 // reference solution, take the answer's place. Do not change this: the hashes determine the validation split.

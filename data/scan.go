@@ -100,7 +100,7 @@ func scan[T any](ctx context.Context, s exampleSet, what string, args any, compu
 // examples fail, it returns the error of the first.
 func inParallel[T any](ctx context.Context, n int, work func(i int) (T, error), use func(i int, result T) error) error {
 	// A batch gives each core several examples, and limits the results that wait in memory.
-	batch := min(n, 16*runtime.GOMAXPROCS(0))
+	batch := min(n, 64*runtime.GOMAXPROCS(0))
 	results := make([]T, batch)
 
 	for from := 0; from < n; from += batch {

@@ -1,6 +1,9 @@
 package cache
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"slices"
+)
 
 // Encoder builds an item from numbers and strings, which a Decoder returns in the same order. For the millions of small items of
 // a dataset, gob would be several times slower.
@@ -25,7 +28,9 @@ func (e *Encoder) Int32s(numbers []int32) {
 		return
 	}
 
-	b := binary.AppendVarint(e.b, int64(len(numbers)))
+	const usualSize = 3 // of a token id
+
+	b := binary.AppendVarint(slices.Grow(e.b, usualSize*len(numbers)), int64(len(numbers)))
 	for _, n := range numbers {
 		b = binary.AppendVarint(b, int64(n))
 	}

@@ -136,7 +136,7 @@ func (p *rowParser) markLoss(m *chat.Message, message ordered.Object, parts []pa
 		m.Loss = chat.LossInput
 	}
 
-	var flags ordered.Object
+	flags := make(ordered.Object, 0, len(message))
 	for _, f := range message {
 		if !p.isDetail(f.Key) {
 			flags = append(flags, f)

@@ -72,7 +72,7 @@ func (p *rowParser) messages(key string, turns []any) []chat.Message {
 		p.fail("field %q is empty: expected messages", name)
 	}
 
-	var messages []chat.Message
+	messages := slices.Grow([]chat.Message(nil), len(turns))
 	for i, turn := range turns {
 		m, err := p.message(turn)
 		if err != nil {

@@ -3,7 +3,6 @@ package jinja
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"strings"
 )
 
@@ -62,7 +61,7 @@ func (t *Template) Render(values map[string]any) (string, error) {
 // render is Render with another budget, which limit computes from the steps that the values have earned.
 func (t *Template) render(values map[string]any, limit func(earned int) int) (string, error) {
 	s := &state{out: &strings.Builder{}}
-	top := &scope{names: maps.Clone(globals)}
+	top := &scope{names: make(map[string]any, len(values)), outer: &scope{names: globals}}
 	for name, v := range values {
 		top.names[name] = s.fromGo(v)
 	}

@@ -111,8 +111,10 @@ func (f *fileModel) mergeTable() (*mergeTable, error) {
 
 // encode appends the ids of a word's tokens after all merges.
 func (m *byteBPE) encode(word string, dst []int32) []int32 {
-	if id, ok := m.ids[word]; ok && m.ignoreMerges {
-		return append(dst, id)
+	if m.ignoreMerges {
+		if id, ok := m.ids[word]; ok {
+			return append(dst, id)
+		}
 	}
 
 	w := newChain(m.merges)

@@ -89,8 +89,15 @@ func (t *Tokenizer) normalize(text string, at edge) string {
 // preTokenize splits a section of text with each of the steps, and appends the ids of the
 // words.
 func (t *Tokenizer) preTokenize(steps []preTokenizer, text string, at edge, dst []int32) []int32 {
+	cache := t.words.take()
+	defer t.words.giveBack(cache)
+
+	return t.encodeWords(cache, steps, text, at, dst)
+}
+
+func (t *Tokenizer) encodeWords(cache *wordCache, steps []preTokenizer, text string, at edge, dst []int32) []int32 {
 	if len(steps) == 0 {
-		return t.encodeWord(text, dst)
+		return t.encodeWord(cache, text, dst)
 	}
 
 	s := steps[0]
@@ -100,7 +107,7 @@ func (t *Tokenizer) preTokenize(steps []preTokenizer, text string, at edge, dst 
 
 	if s.allWords != nil {
 		for _, w := range s.allWords(text) {
-			dst = t.preTokenize(steps[1:], text[w[0]:w[1]], at.from(w[0]), dst)
+			dst = t.encodeWords(cache, steps[1:], text[w[0]:w[1]], at.from(w[0]), dst)
 		}
 		return dst
 	}
@@ -114,9 +121,9 @@ func (t *Tokenizer) preTokenize(steps []preTokenizer, text string, at edge, dst 
 
 		word := text[from : from+n]
 		if len(steps) == 1 {
-			dst = t.encodeWord(word, dst)
+			dst = t.encodeWord(cache, word, dst)
 		} else {
-			dst = t.preTokenize(steps[1:], word, at.from(from), dst)
+			dst = t.encodeWords(cache, steps[1:], word, at.from(from), dst)
 		}
 		from += n
 	}

@@ -27,7 +27,7 @@ type Tokenizer struct {
 	config       *config // the other files
 
 	err   atomic.Pointer[error] // set when a text first exceeds a limit on time or memory
-	words wordCache
+	words wordCaches
 }
 
 type token struct {
@@ -76,31 +76,19 @@ type chunker interface {
 }
 
 // encodeWord appends the ids of one word, in chunks if the model supports it.
-func (t *Tokenizer) encodeWord(word string, dst []int32) []int32 {
+func (t *Tokenizer) encodeWord(cache *wordCache, word string, dst []int32) []int32 {
 	if word == "" {
 		return dst
 	}
 	if t.chunker == nil {
-		return t.encodeCached(word, dst)
+		return cache.encode(t.model, word, dst)
 	}
 
 	for word != "" {
 		n := t.chunker.firstChunk(word)
-		dst = t.encodeCached(word[:n], dst)
+		dst = cache.encode(t.model, word[:n], dst)
 		word = word[n:]
 	}
-	return dst
-}
-
-// encodeCached appends the ids of a word or chunk, from the cache if they are there.
-func (t *Tokenizer) encodeCached(word string, dst []int32) []int32 {
-	if cached, ok := t.words.appendIDs(dst, word); ok {
-		return cached
-	}
-
-	from := len(dst)
-	dst = t.model.encode(word, dst)
-	t.words.add(word, dst[from:])
 	return dst
 }
 

@@ -1,77 +1,96 @@
 package tokenizer
 
 import (
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
-)
 
-// maxWords is the number of words at which the cache is emptied. It is far more than the number of different words
-// that recur in natural text or source code.
-const maxWords = 1 << 18
+	"github.com/zeebo/xxh3"
+)
 
 // longWord is the length of the longest cached word: longer ones rarely repeat.
 const longWord = 256
 
-// wordCache has the ids of words. It is safe for concurrent use, and its zero value is empty.
+const (
+	wordSlots    = 1 << 16 // more than the different words that recur often in natural text or source code
+	maxLongWords = 1 << 15 // the number of long words at which they are forgotten
+)
+
+// wordCache has the ids of recent words. It is not safe for concurrent use.
 //
-// A lookup mostly waits for memory. So the short words with few ids, which are nearly all, are stored without pointers.
+// A lookup mostly waits for memory. So each word has one slot, which fills one line of the processor's cache, and which another word
+// may take over.
 type wordCache struct {
-	mu    sync.RWMutex // guards the fields below
-	short map[shortWord]fewIDs
-	long  map[string][]int32
+	slots *[wordSlots]wordSlot
+	long  map[string][]int32 // the words that have too many bytes or ids for a slot
 }
 
-type shortWord struct {
-	bytes  [15]byte
+type wordSlot struct {
+	word   [31]byte
 	length uint8
+	count  int32
+	ids    [7]int32
 }
 
-type fewIDs struct {
-	ids   [5]int32
-	count int32
+func newWordCache() *wordCache {
+	return &wordCache{slots: new([wordSlots]wordSlot), long: map[string][]int32{}}
 }
 
-func asShort(word string) (w shortWord, fits bool) {
-	w.length = uint8(copy(w.bytes[:], word))
-	return w, int(w.length) == len(word)
-}
+// encode appends the ids of a word that is not empty. It asks m unless it has them.
+func (w *wordCache) encode(m model, word string, dst []int32) []int32 {
+	slot := &w.slots[xxh3.HashString(word)%wordSlots]
+	if string(slot.word[:slot.length]) == word {
+		return append(dst, slot.ids[:slot.count]...)
+	}
+	if ids, ok := w.long[word]; ok {
+		return append(dst, ids...)
+	}
 
-// appendIDs appends the ids of a word to dst, if the cache has them.
-func (c *wordCache) appendIDs(dst []int32, word string) (_ []int32, ok bool) {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
+	from := len(dst)
+	dst = m.encode(word, dst)
+	ids := dst[from:]
 
-	if key, fits := asShort(word); fits {
-		if few, ok := c.short[key]; ok {
-			return append(dst, few.ids[:few.count]...), true
+	switch {
+	case len(word) <= len(slot.word) && len(ids) <= len(slot.ids):
+		slot.length = uint8(copy(slot.word[:], word))
+		slot.count = int32(copy(slot.ids[:], ids))
+	case len(word) <= longWord:
+		if len(w.long) >= maxLongWords {
+			clear(w.long)
 		}
+		w.long[strings.Clone(word)] = slices.Clone(ids)
 	}
-
-	ids, ok := c.long[word]
-	return append(dst, ids...), ok
+	return dst
 }
 
-// add stores a copy of a word and its ids.
-func (c *wordCache) add(word string, ids []int32) {
-	if len(word) > longWord {
-		return
-	}
+// wordCaches lends a cache to each text that is being encoded, so that a word needs no lock. A sync.Pool would lose them in each
+// garbage collection.
+type wordCaches struct {
+	mu   sync.Mutex // guards idle
+	idle []*wordCache
+}
 
+func (c *wordCaches) take() *wordCache {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if c.short == nil || len(c.short)+len(c.long) >= maxWords {
-		c.short = map[shortWord]fewIDs{}
-		c.long = map[string][]int32{}
+	last := len(c.idle) - 1
+	if last < 0 {
+		return newWordCache()
 	}
 
-	var few fewIDs
-	few.count = int32(copy(few.ids[:], ids))
+	cache := c.idle[last]
+	c.idle = c.idle[:last]
+	return cache
+}
 
-	if key, fits := asShort(word); fits && int(few.count) == len(ids) {
-		c.short[key] = few
-	} else {
-		c.long[strings.Clone(word)] = slices.Clone(ids)
+func (c *wordCaches) giveBack(cache *wordCache) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	// A server may encode far more texts at once than it has cores.
+	if len(c.idle) < runtime.GOMAXPROCS(0) {
+		c.idle = append(c.idle, cache)
 	}
 }

@@ -1,28 +1,41 @@
 package tokenizer
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 )
 
-func TestTheWordCacheTellsAllWordsApart(t *testing.T) {
-	words := map[string][]int32{
-		"a": {1}, "a\x00": {2}, "dropped": nil, "many": {1, 2, 3, 4, 5, 6},
-		strings.Repeat("x", 15): {3, 4}, strings.Repeat("x", 16): {5},
+// byteModel has an id for each byte but x, and counts its calls.
+type byteModel struct{ calls *int }
+
+func (m byteModel) encode(word string, dst []int32) []int32 {
+	*m.calls++
+	for _, b := range []byte(strings.ReplaceAll(word, "x", "")) {
+		dst = append(dst, int32(b))
+	}
+	return dst
+}
+
+func TestTheWordCacheGivesTheIDsOfTheModel(t *testing.T) {
+	words := []string{"a", "a\x00", "x", "too many ids", strings.Repeat("x", 30) + "a", strings.Repeat("x", 31) + "a"}
+	for i := range 2 * wordSlots {
+		words = append(words, fmt.Sprint(i))
 	}
 
-	var c wordCache
-	for word, ids := range words {
-		if _, ok := c.appendIDs(nil, word); ok {
-			t.Errorf("%q is there before it is added", word)
+	cache := newWordCache()
+	for _, word := range words {
+		calls := 0
+		want := byteModel{calls: new(int)}.encode(word, []int32{9})
+
+		for range 2 {
+			if got := cache.encode(byteModel{calls: &calls}, word, []int32{9}); !slices.Equal(got, want) {
+				t.Fatalf("%q has the ids %v, want %v", word, got, want)
+			}
 		}
-		c.add(word, ids)
-	}
-
-	for word, ids := range words {
-		if got, ok := c.appendIDs([]int32{9}, word); !ok || !slices.Equal(got, append([]int32{9}, ids...)) {
-			t.Errorf("%q has the ids %v after 9, want %v", word, got, ids)
+		if calls != 1 {
+			t.Fatalf("%q was encoded %d times", word, calls)
 		}
 	}
 }
