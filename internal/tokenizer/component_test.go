@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -17,10 +18,18 @@ func (r *recorder) firstChunk(word string) int {
 	return len(word)
 }
 
+// recorderCaches saves wordsOf a new cache for each of a million texts. A recorder's words never have ids, so any cache fits.
+var recorderCaches = sync.Pool{New: func() any { return newWordCache() }}
+
 // wordsOf returns the words of a text after the given steps.
 func wordsOf(steps []preTokenizer, text string) []string {
 	r := &recorder{words: []string{}}
 	t := &Tokenizer{preTokenizers: steps, model: r, chunker: r, keepInvalidUTF8: true}
+
+	cache := recorderCaches.Get().(*wordCache)
+	defer recorderCaches.Put(cache)
+
+	t.words.giveBack(cache)
 	t.Encode(text, nil)
 	return r.words
 }
