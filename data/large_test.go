@@ -266,6 +266,7 @@ func TestTextsAndTokensStayOnDisk(t *testing.T) {
 	cacheAll(t)
 	defer func(usual int) { sampleBytes = usual }(sampleBytes)
 	sampleBytes = 0
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // A tokenizer has a cache of a fixed size for each core.
 
 	long := func(i int) string { return strings.Repeat(fmt.Sprintf("word %d ", i), 500) }
 
@@ -277,6 +278,7 @@ func TestTextsAndTokensStayOnDisk(t *testing.T) {
 		content := numberedLines(3000, line)
 		path := file(t, name, content)
 		m := Model{Tokenizer: byteTokenizer(t, end), VocabSize: 1000, ContextLength: 1 << 14}
+		m.Tokenizer.Encode("word", nil)
 
 		before := heapSize()
 		c, spec := planLayout(t, path, m, "sequence_len=16384")

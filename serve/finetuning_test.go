@@ -185,7 +185,8 @@ func TestAFileThatTakesTooMuchMemoryFailsItsJob(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	s := startWith(t, Config{Models: []carillon.NamedModel{newBase(t)}, JobMemory: 200e6})
-	file := s.sendFile("POST /v1/files", "a.csv", "fine-tune", strings.Repeat(",", 20e6)).string("id")
+	record := `{"text": "a", "lists": [` + strings.Repeat("[],", 7e6) + `[]]}`
+	file := s.sendFile("POST /v1/files", "a.jsonl", "fine-tune", record).string("id")
 	path := jobsPath + "/" + s.ok("POST "+jobsPath, `{"model": "tiny", "training_file": %q}`, file).string("id")
 
 	for _, text := range []string{s.until(path, "failed").string("error.message"), s.ok("GET /new?file="+file, "").text} {

@@ -125,6 +125,17 @@ func (g *generator) heartbeat(j *ledger.Job, id job.NodeID) wire.NodeHeartbeat {
 	return hb
 }
 
+// evaluation returns the entry of an evaluation that the leader records before a random checkpoint, or nil.
+func (g *generator) evaluation(v *view) *ledger.Entry {
+	step := g.Uint64N(22)
+	c := &ledger.Checkpoint{Generation: v.job.Generation, Step: step, Eval: oneOf(g, nil, &checkpoint.Eval{Step: step})}
+
+	if e := nextEvaluation(v.job, v.spec, c); e != nil {
+		return &ledger.Entry{Eval: e}
+	}
+	return nil
+}
+
 // decide lets a new leader hear random nodes, answer every request, and decide.
 func (g *generator) decide(t *testing.T) *ledger.Entry {
 	j := g.state.Oldest()
@@ -161,7 +172,11 @@ func (g *generator) decide(t *testing.T) *ledger.Entry {
 
 	s.memory.fault = nil // The random heartbeats have no valid digests.
 	s.memory.unwritten = lasting{}
-	e := decide(l.view(time.Now().Add(oneOf(g, 0, time.Second, time.Minute)), s, j)).entry
+	v := l.view(time.Now().Add(oneOf(g, 0, time.Second, time.Minute)), s, j)
+	e := decide(v).entry
+	if e == nil && j.Incarnation > 0 && j.End == nil {
+		e = g.evaluation(v)
+	}
 	if e != nil {
 		e.Job = j.ID
 		e.Submission = j.Submission
