@@ -39,13 +39,12 @@ func prepareTags(ctx context.Context, c *Corpus, settings taskSettings, facts *r
 	}
 
 	added, err := scan(ctx, c.withReplayed(), "splitting the words", facts.Labels, func(examples iter.Seq[schema.Example]) []string {
+		insideTags := metrics.InsideTags(facts.Labels)
 		added := map[string]bool{}
 		for x := range examples {
 			for i, preTokens := range schema.PreTokenize(x.Words) {
-				if len(preTokens) == 1 {
-					continue
-				}
-				if inside := metrics.InsideTag(x.Labels[i], facts.Labels); !slices.Contains(facts.Labels, inside) {
+				inside := insideTags[x.Labels[i]]
+				if _, isLabel := insideTags[inside]; len(preTokens) > 1 && !isLabel {
 					added[inside] = true
 				}
 			}
@@ -58,7 +57,7 @@ func prepareTags(ctx context.Context, c *Corpus, settings taskSettings, facts *r
 }
 
 func encodeWords(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
-	classes, err := t.classIDs(x.From, x.PreTokenTags(t.settings.Labels)...)
+	classes, err := t.classIDs(x.From, x.PreTokenTags(t.continuedTags)...)
 	if err != nil {
 		return tokenizedExample{}, err
 	}

@@ -64,7 +64,7 @@ func TestLossOfARandomModelIsGuessing(t *testing.T) {
 func TestRightAnswersAreCountedByGroup(t *testing.T) {
 	r := must(eval.Evaluate(t.Context(), open(t, "LABEL_0", "LABEL_1"),
 		file(t, "x.csv", "text,label,land\nx,LABEL_0,de\ny,LABEL_1,de\nz,label_0,fr\nw,c,fr\n")))
-	if s := r.Scores(); s.Records != 4 || s.Confusion.Correct() != 2 || s.Values[metrics.Accuracy] != 0.5 || s.Unknown.Records != 1 {
+	if s := r.Scores(); s.Records != 4 || s.ByLabel().Sum().Right != 2 || s.Values[metrics.Accuracy] != 0.5 || s.Unknown.Records != 1 {
 		t.Errorf("%+v", s)
 	}
 

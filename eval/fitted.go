@@ -198,6 +198,7 @@ func (b Baselines) labelsOf(examples []schema.Example) (rows [][]int32) {
 		return ids
 	}
 
+	continued := schema.ContinuedTags(b.Model.Labels)
 	for _, x := range examples {
 		switch b.Model.Task.Output() {
 		case tasks.OneClass:
@@ -205,7 +206,7 @@ func (b Baselines) labelsOf(examples []schema.Example) (rows [][]int32) {
 		case tasks.ClassSet:
 			rows = append(rows, classes(x.Labels...))
 		case tasks.TokenClasses:
-			rows = slices.AppendSeq(rows, slices.Chunk(classes(x.PreTokenTags(b.Model.Labels)...), 1))
+			rows = slices.AppendSeq(rows, slices.Chunk(classes(x.PreTokenTags(continued)...), 1))
 		case tasks.Number:
 			rows = append(rows, []int32{int32(math.Float32bits(float32(x.Value)))})
 		case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens, tasks.Vector: // TrainingSample is empty for these outputs.

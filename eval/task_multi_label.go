@@ -24,15 +24,19 @@ type labelSetScorer struct{ withLabelLists }
 func (t labelSetScorer) setTarget(o *Outcome, labels []string) {
 	t.withLabelLists.setTarget(o, labels)
 
-	isAbsent := func(label string) bool { return !slices.Contains(o.labels, label) }
-	inModelOrder := slices.DeleteFunc(slices.Clone(labels), isAbsent)
+	inModelOrder := make([]string, 0, len(o.labels))
+	for i, applies := range predict.Among(labels, o.labels) {
+		if applies {
+			inModelOrder = append(inModelOrder, labels[i])
+		}
+	}
 	o.labels = append(inModelOrder, o.unknown...)
 }
 
 func (labelSetScorer) decisions(labels []string) int { return len(labels) }
 
 func (labelSetScorer) loss(o *Outcome, labels []string) (float64, int) {
-	return metrics.LabelSetLoss(o.Prediction.Outputs, among(labels, o.labels)), 1
+	return metrics.LabelSetLoss(o.Prediction.Outputs, predict.Among(labels, o.labels)), 1
 }
 
 // score adds the calibration error of all probabilities, and the mean average precision of the labels that occur.
@@ -67,8 +71,8 @@ func (labelSetScorer) scorePredictions(r *Result, s *metrics.Scores) {
 
 	right := 0
 	for _, o := range r.measured() {
-		predicted := among(all, o.Prediction.Labels)
-		for i, occurs := range among(all, o.labels) {
+		predicted := predict.Among(all, o.Prediction.Labels)
+		for i, occurs := range predict.Among(all, o.labels) {
 			s.Tallies[i].Add(occurs, predicted[i])
 		}
 		if r.isRight(o) {
@@ -107,15 +111,6 @@ func (t labelSetScorer) constant(r *Result) trivial {
 		evidence: []string{metrics.MicroF1, metrics.Loss}, // The loss shows learning even with a poor threshold.
 		ceiling:  crossEntropyCeiling(2),
 	}
-}
-
-// among returns a multi-hot vector, whose element i says whether labels[i] is in the subset.
-func among(labels, subset []string) []bool {
-	isMember := make([]bool, len(labels))
-	for i, label := range labels {
-		isMember[i] = slices.Contains(subset, label)
-	}
-	return isMember
 }
 
 func (labelSetScorer) mistake(o *Outcome, _ []string) (expected, output string) {

@@ -56,9 +56,17 @@ func (classScorer) classes(o *Outcome, labels []string) (truth, predicted []stri
 }
 
 func (classScorer) score(r *Result, s *metrics.Scores) {
+	classes := r.allLabels()
+	actual, predicted := classIndexes(r, classes)
+	tallies := metrics.TallyClasses(len(classes), actual, predicted)
+	scoreClasses(tallies, s)
+
 	s.Labels = r.Labels
-	s.Confusion = confusionOf(r, r.allLabels())
-	scoreConfusion(s.Confusion, s)
+	if len(classes) <= metrics.MaxConfusionClasses {
+		s.Confusion = metrics.NewConfusion(len(classes), actual, predicted)
+	} else {
+		s.Tallies = tallies
+	}
 
 	if len(r.Labels) == 2 {
 		truth, scores := targetsWith(r, func(o *Outcome) float64 { return o.Prediction.Outputs[1] - o.Prediction.Outputs[0] })
@@ -84,12 +92,11 @@ func (classScorer) score(r *Result, s *metrics.Scores) {
 func (classScorer) scorePredictions(r *Result, s *metrics.Scores) {
 	// A baseline may answer with a class that no record has. An extra class collects such answers.
 	classes := append(r.allLabels(), "")
-	scoreConfusion(confusionOf(r, classes), s)
+	scoreClasses(talliesOf(r, classes), s)
 }
 
-// confusionOf returns the confusion matrix for the given classes. Any other prediction counts as the last class.
-func confusionOf(r *Result, classes []string) metrics.Confusion {
-	var truth, predicted []int
+// classIndexes returns the true and the predicted class of each record. Any other prediction counts as the last class.
+func classIndexes(r *Result, classes []string) (truth, predicted []int) {
 	for _, o := range r.measured() {
 		answer := o.predictedClass(classes)
 		if answer < 0 {
@@ -99,26 +106,30 @@ func confusionOf(r *Result, classes []string) metrics.Confusion {
 		truth = append(truth, slices.Index(classes, o.class(r.Labels)))
 		predicted = append(predicted, answer)
 	}
-	return metrics.NewConfusion(len(classes), truth, predicted)
+	return truth, predicted
 }
 
-func scoreConfusion(c metrics.Confusion, s *metrics.Scores) {
-	s.Values.Set(metrics.Accuracy, c.Accuracy())
-	s.Values.Set(metrics.MacroF1, c.MacroF1())
-	s.Values.Set(metrics.Matthews, c.Matthews())
+func talliesOf(r *Result, classes []string) metrics.Tallies {
+	truth, predicted := classIndexes(r, classes)
+	return metrics.TallyClasses(len(classes), truth, predicted)
+}
+
+func scoreClasses(tallies metrics.Tallies, s *metrics.Scores) {
+	s.Values.Set(metrics.Accuracy, tallies.Accuracy())
+	s.Values.Set(metrics.MacroF1, tallies.MacroF1())
+	s.Values.Set(metrics.Matthews, tallies.Matthews())
 }
 
 func (classScorer) constant(r *Result) trivial {
 	classes := r.allLabels()
-	c := confusionOf(r, classes)
+	tallies := talliesOf(r, classes)
 	logits := make([]float64, len(r.Labels))
 	for i := range logits {
-		logits[i] = math.Log(float64(c.Tally(i).Support) + pseudoCount)
+		logits[i] = math.Log(float64(tallies[i].Support) + pseudoCount)
 	}
 
-	commonest, _ := c.Majority()
 	p := predict.Decode(r.Task, schema.Input{}, logits, r.Labels)
-	p.Class = classes[commonest]
+	p.Class = classes[tallies.Majority()]
 	result := withPredictions(r, func(*Outcome) predict.Prediction { return p })
 
 	// With imbalanced classes, a model that has learned to find a rare class can be less accurate than always

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"carillon/data/schema"
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
@@ -19,7 +20,7 @@ func (r *Result) Judged() metrics.Scores {
 		s.SetInterval(h.Metric, h.Estimate)
 	}
 
-	if _, known := s.Intervals[metrics.Accuracy]; !known && s.Confusion != nil {
+	if _, known := s.Intervals[metrics.Accuracy]; !known && r.Task == tasks.SeqCls && s.ByLabel() != nil {
 		e, _ := r.Estimate(metrics.Named(metrics.Accuracy))
 		s.SetInterval(metrics.Accuracy, e)
 	}

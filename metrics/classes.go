@@ -10,17 +10,46 @@ import "math"
 // Confusion is a confusion matrix, indexed [true class][predicted class].
 type Confusion [][]int
 
+// MaxConfusionClasses is the largest number of classes for which Scores has a confusion matrix, whose size is their square.
+const MaxConfusionClasses = 1000
+
 // NewConfusion returns the confusion matrix for n classes, from the class indexes of each example.
-func NewConfusion[T int | float64](n int, truth, predicted []T) Confusion {
+func NewConfusion(n int, truth, predicted []int) Confusion {
 	c := make(Confusion, n)
 	for i := range c {
 		c[i] = make([]int, n)
 	}
 
 	for i, class := range truth {
-		c[int(class)][int(predicted[i])]++
+		c[class][predicted[i]]++
 	}
 	return c
+}
+
+// Tallies returns how often each class occurs, is predicted, and is predicted correctly.
+func (c Confusion) Tallies() Tallies {
+	all := make(Tallies, len(c))
+	for class, row := range c {
+		all[class].Right = row[class]
+		for answer, n := range row {
+			all[class].Support += n
+			all[answer].Predicted += n
+		}
+	}
+	return all
+}
+
+// TallyClasses returns the tallies of n classes, from the class indexes of each example.
+func TallyClasses(n int, truth, predicted []int) Tallies {
+	all := make(Tallies, n)
+	for i, class := range truth {
+		all[class].Support++
+		all[predicted[i]].Predicted++
+		if predicted[i] == class {
+			all[class].Right++
+		}
+	}
+	return all
 }
 
 // Score is how well a class is predicted.
@@ -31,78 +60,33 @@ type Score struct {
 	Support   int     // examples of this class
 }
 
-// Class returns the score of class i.
-func (c Confusion) Class(i int) Score { return c.Tally(i).Score() }
-
-// Tally returns how often class i occurs, is predicted, and is predicted correctly.
-func (c Confusion) Tally(i int) Tally {
-	t := Tally{Right: c[i][i]}
-	for k := range c {
-		t.Predicted += c[k][i]
-		t.Support += c[i][k]
-	}
-	return t
-}
-
 // fraction returns a/b, or NaN if both are 0.
 func fraction(a, b int) float64 { return float64(a) / float64(b) }
 
-// Examples returns the number of examples.
-func (c Confusion) Examples() (n int) {
-	for i := range c {
-		n += c.Class(i).Support
-	}
-	return n
-}
+// Accuracy returns the fraction of correct predictions, if each example has one class.
+func (all Tallies) Accuracy() float64 { return all.Sum().Score().Recall }
 
-// Correct returns the number of correct predictions.
-func (c Confusion) Correct() (n int) {
-	for i := range c {
-		n += c[i][i]
-	}
-	return n
-}
-
-// Accuracy returns the fraction of correct predictions.
-func (c Confusion) Accuracy() float64 { return fraction(c.Correct(), c.Examples()) }
-
-// Majority returns the class with the most examples, and their fraction: the accuracy of always answering
-// that class.
-func (c Confusion) Majority() (class int, accuracy float64) {
-	for i := range c {
-		if c.Class(i).Support > c.Class(class).Support {
+// Majority returns the first class with the most examples.
+func (all Tallies) Majority() (class int) {
+	for i, t := range all {
+		if t.Support > all[class].Support {
 			class = i
 		}
 	}
-	return class, fraction(c.Class(class).Support, c.Examples())
-}
-
-// MacroF1 returns the mean F1 of the classes that occur or are predicted: rare ones count as much as common ones.
-func (c Confusion) MacroF1() float64 { return meanF1(len(c), c.Class) }
-
-// meanF1 returns the mean F1 of the classes whose F1 is defined.
-func meanF1(classes int, scoreOf func(class int) Score) float64 {
-	sum := 0.0
-	n := 0.0
-	for i := range classes {
-		if f1 := scoreOf(i).F1; !math.IsNaN(f1) {
-			sum += f1
-			n++
-		}
-	}
-	return sum / n
+	return class
 }
 
 // Matthews returns Matthews' correlation coefficient (Gorodkin, 2004,
 // https://doi.org/10.1016/j.compbiolchem.2004.09.006): 1 for all right, 0 for no better than chance.
-func (c Confusion) Matthews() float64 {
-	n := float64(c.Examples())
+// Each example must have one class.
+func (all Tallies) Matthews() float64 {
+	sum := all.Sum()
+	n := float64(sum.Support)
 	products := 0.0
 	supportSquares := 0.0
 	predictedSquares := 0.0
 
-	for i := range c {
-		tally := c.Tally(i)
+	for _, tally := range all {
 		support := float64(tally.Support)
 		predicted := float64(tally.Predicted)
 
@@ -111,5 +95,5 @@ func (c Confusion) Matthews() float64 {
 		predictedSquares += predicted * predicted
 	}
 
-	return (float64(c.Correct())*n - products) / math.Sqrt((n*n-predictedSquares)*(n*n-supportSquares))
+	return (float64(sum.Right)*n - products) / math.Sqrt((n*n-predictedSquares)*(n*n-supportSquares))
 }

@@ -30,18 +30,23 @@ func IsEntityTag(label string) bool {
 	return label == outside || (label == prefix+"-"+typ && !strings.ContainsFunc(typ, unicode.IsSpace))
 }
 
-// InsideTag returns the tag that continues an entity of the given tag: I-PER for B-PER, or M-PER if labels use the scheme BMES. A tag
-// without a prefix, such as O or NOUN, continues itself. The result need not be one of labels.
-func InsideTag(tag string, labels []string) string {
-	if _, typ := splitTag(tag); typ == tag || !MarkEntities(labels) {
-		return tag
+// InsideTags maps each label to the tag that continues its entity: I-PER for B-PER, or M-PER if the labels use the scheme BMES. A tag
+// without a prefix, such as O or NOUN, continues itself. The values need not be among the labels.
+func InsideTags(labels []string) map[string]string {
+	prefix := "I"
+	if slices.ContainsFunc(labels, func(label string) bool { return label == "M" || strings.HasPrefix(label, "M-") }) {
+		prefix = "M"
 	}
+	markEntities := MarkEntities(labels)
 
-	isMiddle := func(label string) bool { return label == "M" || strings.HasPrefix(label, "M-") }
-	if slices.ContainsFunc(labels, isMiddle) {
-		return "M" + tag[1:]
+	inside := make(map[string]string, len(labels))
+	for _, tag := range labels {
+		inside[tag] = tag
+		if _, typ := splitTag(tag); typ != tag && markEntities {
+			inside[tag] = prefix + tag[1:]
+		}
 	}
-	return "I" + tag[1:]
+	return inside
 }
 
 // MarkEntities reports whether a model's labels are tags of entities, such as O and B-PER, and not classes of single
@@ -94,13 +99,17 @@ func TallySpans(truth, predicted [][]Span) (types []string, tallies Tallies) {
 	}
 
 	for i := range truth {
-		for _, s := range truth[i] {
-			add(s, true, slices.Contains(predicted[i], s))
-		}
+		unmatched := map[Span]bool{}
 		for _, s := range predicted[i] {
-			if !slices.Contains(truth[i], s) { // The loop above has counted the right predictions.
-				add(s, false, true)
-			}
+			unmatched[s] = true
+		}
+
+		for _, s := range truth[i] {
+			add(s, true, unmatched[s])
+			delete(unmatched, s)
+		}
+		for s := range unmatched {
+			add(s, false, true)
 		}
 	}
 

@@ -55,7 +55,12 @@ func TestClassesAreThoseOfScikitLearn(t *testing.T) {
 	read(t, "classification.json", &file)
 
 	for i, c := range file.Cases {
-		got := NewConfusion(len(c.Labels), c.Truth, c.Predicted)
+		confusion := NewConfusion(len(c.Labels), c.Truth, c.Predicted)
+		got := TallyClasses(len(c.Labels), c.Truth, c.Predicted)
+		if !slices.Equal(got, confusion.Tallies()) {
+			t.Errorf("case %d: the tallies are %v, and those of the matrix %v", i, got, confusion.Tallies())
+		}
+
 		near(t, "accuracy", got.Accuracy(), c.Accuracy)
 		near(t, "Matthews' coefficient", orZero(got.Matthews()), c.Matthews)
 
@@ -64,16 +69,16 @@ func TestClassesAreThoseOfScikitLearn(t *testing.T) {
 		near(t, "macro F1", got.MacroF1(), c.Macro.F1*float64(len(c.Labels))/float64(len(used)))
 
 		for k, want := range c.Classes {
-			score := got.Class(k)
+			score := got[k].Score()
 			distance := math.Abs(orZero(score.Precision)-want.Precision) +
 				math.Abs(orZero(score.Recall)-want.Recall) +
 				math.Abs(orZero(score.F1)-want.F1)
 			if score.Support != want.Support || distance > 1e-12 {
 				t.Errorf("case %d, class %d: %+v, want %+v", i, k, score, want)
 			}
-			for answer, n := range got[k] {
+			for answer, n := range confusion[k] {
 				if n != c.Confusion[k][answer] {
-					t.Errorf("case %d: confusion %v, want %v", i, got, c.Confusion)
+					t.Errorf("case %d: confusion %v, want %v", i, confusion, c.Confusion)
 				}
 			}
 		}
@@ -197,12 +202,12 @@ func TestBLEUWithSeveralReferences(t *testing.T) {
 }
 
 func TestUndefinedMetricsAreNaN(t *testing.T) {
-	c := NewConfusion(3, []int{0, 1}, []int{0, 0})
+	c := TallyClasses(3, []int{0, 1}, []int{0, 0})
 	for what, x := range map[string]float64{
-		"the precision of a class that is never predicted": c.Class(1).Precision,
-		"the recall of a class without examples":           c.Class(2).Recall,
+		"the precision of a class that is never predicted": c[1].Score().Precision,
+		"the recall of a class without examples":           c[2].Score().Recall,
 		"Matthews' coefficient of equal answers":           c.Matthews(),
-		"the accuracy of no examples":                      NewConfusion[int](2, nil, nil).Accuracy(),
+		"the accuracy of no examples":                      TallyClasses(2, nil, nil).Accuracy(),
 		"the AUC of one class":                             AUC([]float64{1, 2}, []bool{true, true}),
 	} {
 		if !math.IsNaN(x) {

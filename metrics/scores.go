@@ -98,8 +98,8 @@ type Scores struct {
 	// CrossFitted is true if Threshold was tuned on these records. To avoid optimistic scores, each record was then
 	// classified with a threshold that was tuned on other records only.
 	CrossFitted bool `json:"cross_fitted,omitempty"`
-	// Tallies has a tally for each of Labels, and replaces Confusion for multi_label and token_cls. For named
-	// entities, Labels are the entity types.
+	// Tallies has a tally for each of Labels, and replaces Confusion for multi_label, token_cls, and more than
+	// MaxConfusionClasses. For named entities, Labels are the entity types.
 	Tallies Tallies `json:"tallies,omitempty"`
 
 	// These fields are set for a language model.
@@ -126,12 +126,12 @@ func (s Scores) SetInterval(key string, e Estimate) {
 	}
 }
 
-// Class returns the score of Labels[i], and its row of the confusion matrix if there is one.
-func (s Scores) Class(i int) (Score, []int) {
+// ByLabel returns the tallies of the labels, whichever field has them. It is empty if the records have no labels.
+func (s Scores) ByLabel() Tallies {
 	if s.Confusion == nil {
-		return s.Tallies[i].Score(), nil
+		return s.Tallies
 	}
-	return s.Confusion.Class(i), s.Confusion[i][:len(s.Labels)]
+	return s.Confusion.Tallies()
 }
 
 // ExampleLoss returns the loss of one example. For a classifier, outputs are logits, target is the class index, and

@@ -50,7 +50,15 @@ func (all Tallies) Sum() (sum Tally) {
 
 // MacroF1 returns the mean F1 of the labels that occur or are predicted, as scikit-learn does with zero_division=nan.
 func (all Tallies) MacroF1() float64 {
-	return meanF1(len(all), func(i int) Score { return all[i].Score() })
+	sum := 0.0
+	n := 0.0
+	for _, t := range all {
+		if f1 := t.Score().F1; !math.IsNaN(f1) {
+			sum += f1
+			n++
+		}
+	}
+	return sum / n
 }
 
 // BestConstant finds the best baseline that gives all n texts the same set of labels. It returns the indexes of the

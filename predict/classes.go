@@ -73,9 +73,9 @@ func (labelSetPredictor) decide(p *Prediction, labels []string, cutoff float64) 
 
 func (labelSetPredictor) describe(p Prediction, labels []string) string {
 	var all []string
-	for i, label := range labels {
-		if slices.Contains(p.Labels, label) {
-			all = append(all, fmt.Sprintf("%s (%.4f)", label, p.Probabilities[i]))
+	for i, isPredicted := range Among(labels, p.Labels) {
+		if isPredicted {
+			all = append(all, fmt.Sprintf("%s (%.4f)", labels[i], p.Probabilities[i]))
 		}
 	}
 	return listOrNone(all)
@@ -103,6 +103,20 @@ func ClassOf(label string, labels []string) int {
 		return i
 	}
 	return slices.IndexFunc(labels, func(name string) bool { return strings.EqualFold(name, label) })
+}
+
+// Among returns a multi-hot vector, whose element i says whether labels[i] is in the subset.
+func Among(labels, subset []string) []bool {
+	members := make(map[string]bool, len(subset))
+	for _, label := range subset {
+		members[label] = true
+	}
+
+	isMember := make([]bool, len(labels))
+	for i, label := range labels {
+		isMember[i] = members[label]
+	}
+	return isMember
 }
 
 func listOrNone(all []string) string { return cmp.Or(strings.Join(all, ", "), "(none)") }

@@ -34,6 +34,8 @@ func (wordPredictor) decode(in schema.Input, outputs []float64, labels []string)
 	byWord := schema.PreTokenize(p.Words)
 	starts := startsOf(slices.Concat(byWord...), in.Text)
 
+	continued := schema.ContinuedTags(labels)
+
 	var tagged []taggedWord
 	for _, preTokens := range byWord {
 		for i, preToken := range preTokens {
@@ -51,7 +53,7 @@ func (wordPredictor) decode(in schema.Input, outputs []float64, labels []string)
 			}
 
 			last := len(tagged) - 1
-			continues := last >= 0 && tagged[last].end == start && labels[best] == schema.ContinuedTag(tagged[last].tag, labels)
+			continues := last >= 0 && tagged[last].end == start && labels[best] == continued[tagged[last].tag]
 			if !continues {
 				tagged = append(tagged, taggedWord{tag: labels[best], start: start})
 				last++

@@ -25,7 +25,7 @@ func TestTrainedTagsGiveTheEntitiesOfAText(t *testing.T) {
 		labels := slices.Compact(slices.Sorted(strings.FieldsSeq(tt.tags + " " + tt.otherLabels)))
 
 		var logits []float64
-		for _, tag := range x.PreTokenTags(labels) {
+		for _, tag := range x.PreTokenTags(schema.ContinuedTags(labels)) {
 			row := make([]float64, len(labels))
 			row[slices.Index(labels, tag)] = 1
 			logits = append(logits, row...)

@@ -27,12 +27,14 @@ func (c *Column) hasLabelNumbers() bool {
 	ascend := true
 	for cell, n := range c.counts {
 		labels := numbersIn(cell)
+
+		// A list never repeats a label, so a cell such as 3,3 rules out lists.
+		if len(slices.Compact(slices.Sorted(slices.Values(labels)))) < len(labels) {
+			return false
+		}
+
 		first[labels[0]] = true
-		for i, label := range labels[1:] {
-			// A list never repeats a label, so a cell such as 3,3 rules out lists.
-			if slices.Contains(labels[:i+1], label) {
-				return false
-			}
+		for _, label := range labels[1:] {
 			later[label] = true
 		}
 

@@ -245,8 +245,13 @@ func (x Example) AnsweredBy(column string) (other Example, ok bool) {
 		text := strings.TrimSpace(records.Text(cell))
 		cellCounts := map[string]int{text: 1}
 
+		known := map[string]bool{}
+		for _, label := range x.Labels {
+			known[label] = true
+		}
+
 		separator := cmp.Or(SeparatorOf(cellCounts), x.separator)
-		separator = separator.forKnown(x.Labels, cell)
+		separator = separator.forKnown(known, cell)
 		other.Labels, fits = separator.Labels(cell)
 	case TypeTokenCls:
 		other.Labels = p.tags()

@@ -54,7 +54,7 @@ func (p *rowParser) failMissing(format string, args ...any) {
 // label returns the value of the label field. A placeholder such as NA counts as missing, unless it is a known class.
 func (p *rowParser) label() any {
 	value := p.value(keyLabel)
-	if text, isText := value.(string); isText && records.Missing(text) && !slices.Contains(p.classes, text) {
+	if text, isText := value.(string); isText && records.Missing(text) && !p.classes[text] {
 		p.failMissing("field %q is %s, expected %s", p.fields[keyLabel], cmp.Or(strings.TrimSpace(text), "empty"), p.expected(keyLabel))
 	}
 	return value

@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 
@@ -41,20 +42,24 @@ func PreTokenize(words []string) [][]string {
 // PreTokens returns the pre-tokens of an input.
 func (in Input) PreTokens() []string { return slices.Concat(PreTokenize(in.WordsOrSplit())...) }
 
-// ContinuedTag returns the tag of a word's later pre-tokens: I-PER for B-PER, or the tag itself if the model's labels lack that.
-func ContinuedTag(tag string, labels []string) string {
-	if inside := metrics.InsideTag(tag, labels); slices.Contains(labels, inside) {
-		return inside
+// ContinuedTags maps each of a model's labels to the tag of a word's later pre-tokens: I-PER for B-PER, or the label itself if the
+// model lacks that.
+func ContinuedTags(labels []string) map[string]string {
+	continued := metrics.InsideTags(labels)
+	for tag, inside := range continued {
+		if _, isLabel := continued[inside]; !isLabel {
+			continued[tag] = tag
+		}
 	}
-	return tag
+	return continued
 }
 
-// PreTokenTags returns a tag for each pre-token of an example for token_cls. labels are those of the model.
-func (x Example) PreTokenTags(labels []string) (tags []string) {
+// PreTokenTags returns a tag for each pre-token of an example for token_cls. continued is the model's ContinuedTags.
+func (x Example) PreTokenTags(continued map[string]string) (tags []string) {
 	for i, preTokens := range PreTokenize(x.Words) {
 		tags = append(tags, x.Labels[i])
 		for range preTokens[1:] {
-			tags = append(tags, ContinuedTag(x.Labels[i], labels))
+			tags = append(tags, cmp.Or(continued[x.Labels[i]], x.Labels[i]))
 		}
 	}
 	return tags

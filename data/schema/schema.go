@@ -134,8 +134,8 @@ type Schema struct {
 	separator Separator  // multi_label: the separator between the labels in a cell
 	negatives []string   // retrieval: the fields that hold negative documents
 
-	classes         []string // see WithClasses
-	hasMessageLists bool     // see findMessageLists
+	classes         map[string]bool // see WithClasses
+	hasMessageLists bool            // see findMessageLists
 
 	// Graders score the model's answers in a dataset of type prompt. Each record must have the columns that they
 	// read, and the parser copies these columns to Example.GraderColumns.
@@ -160,10 +160,10 @@ func New(d job.Dataset, all []records.Record) (s Schema, err error) {
 // WithClasses returns the schema with known class names. They are valid labels even if they look like a missing value, such as NA,
 // or like a list of labels. The schema keeps only the names that change how it reads a record.
 func (s Schema) WithClasses(names []string) Schema {
-	s.classes = nil
+	s.classes = map[string]bool{}
 	for _, name := range names {
 		if s.typ == TypeMultiLabel || records.Missing(name) {
-			s.classes = append(s.classes, name)
+			s.classes[name] = true
 		}
 	}
 	return s

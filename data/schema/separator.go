@@ -116,12 +116,12 @@ func findSeparator(field string, all []records.Record) Separator {
 // forKnown corrects the separator for one cell with the help of known labels, because detection is unreliable with
 // few records. A cell that equals a known label is not split. If no separator was detected, a cell whose words are
 // all known labels is split at spaces.
-func (s Separator) forKnown(labels []string, cell any) Separator {
+func (s Separator) forKnown(labels map[string]bool, cell any) Separator {
 	text := strings.TrimSpace(records.Text(cell))
-	isUnknown := func(label string) bool { return !slices.Contains(labels, label) }
+	isUnknown := func(label string) bool { return !labels[label] }
 
 	switch {
-	case slices.Contains(labels, text):
+	case labels[text]:
 		return ""
 	case s == "" && !slices.ContainsFunc(strings.Fields(text), isUnknown):
 		return " "

@@ -41,7 +41,7 @@ type Worker struct {
 	MaxDisk int64
 	// MaxDatasetBytes limits the bytes of records and tokens that the child may keep in temporary files.
 	MaxDatasetBytes int64
-	// MaxClasses limits a classifier's number of classes, because the stored confusion matrix grows with its square.
+	// MaxClasses limits a classifier's number of classes, because an evaluation keeps the logits of each for every record.
 	MaxClasses int
 }
 

@@ -137,12 +137,12 @@ func (t Training) missedClass() (label string, missed bool) {
 		return "", false
 	}
 
-	c := t.Scores.Confusion
-	common, _ := c.Majority()
+	tallies := t.Scores.ByLabel()
+	common := tallies.Majority()
 	for i, label := range t.Scores.Labels {
-		s := c.Class(i)
+		s := tallies[i].Score()
 		isMissed := s.Recall < 0.5 && s.Support >= minSupport
-		if isMissed && job.IsRare(s.Support, c.Class(common).Support) {
+		if isMissed && job.IsRare(s.Support, tallies[common].Support) {
 			return label, true
 		}
 	}

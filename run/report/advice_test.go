@@ -39,15 +39,16 @@ func TestOtherRate(t *testing.T) {
 // answered returns the scores of a classifier of the classes good and bad: [true class][predicted class].
 func answered(counts [2][2]int) *metrics.Scores {
 	c := metrics.Confusion{counts[0][:], counts[1][:]}
+	tallies := c.Tallies()
 	s := &metrics.Scores{
 		Task:      tasks.SeqCls,
 		Labels:    []string{"good", "bad"},
 		Confusion: c,
-		Examples:  c.Examples(),
-		Values:    metrics.Values{metrics.Accuracy: c.Accuracy()},
+		Examples:  tallies.Sum().Support,
+		Values:    metrics.Values{metrics.Accuracy: tallies.Accuracy()},
 	}
-	s.Values.Set(metrics.MacroF1, c.MacroF1())
-	s.Values.Set(metrics.Matthews, c.Matthews())
+	s.Values.Set(metrics.MacroF1, tallies.MacroF1())
+	s.Values.Set(metrics.Matthews, tallies.Matthews())
 	return s
 }
 

@@ -173,8 +173,9 @@ type cell struct {
 
 // classes returns the scores of each class. It includes the confusion matrix if there are at most maxColumns classes.
 func classes(s metrics.Scores, maxColumns int) (all []class) {
+	tallies := s.ByLabel()
 	for i, name := range s.Labels {
-		score, confused := s.Class(i)
+		score := tallies[i].Score()
 		row := class{
 			Name:      name,
 			Support:   score.Support,
@@ -183,8 +184,8 @@ func classes(s metrics.Scores, maxColumns int) (all []class) {
 			F1:        formatFraction(score.F1),
 		}
 
-		if len(s.Labels) <= maxColumns {
-			for j, n := range confused {
+		if s.Confusion != nil && len(s.Labels) <= maxColumns {
+			for j, n := range s.Confusion[i][:len(s.Labels)] {
 				fraction := float64(n) / float64(max(1, score.Support))
 				row.As = append(row.As, cell{Count: n, Fraction: fraction, Right: i == j})
 			}

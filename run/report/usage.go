@@ -81,8 +81,9 @@ func inputNotes(task tasks.Task, f job.InputFormat, labels []string, threshold f
 		note(`read a word's tag at its first token, even if that is only its leading space; ` +
 			`the pipeline's aggregation_strategy="first" does this reliably only for WordPiece, as in BERT`)
 
+		continued := schema.ContinuedTags(labels)
 		confusesPipeline := func(tag string) bool {
-			isJoined := strings.HasPrefix(schema.ContinuedTag(tag, labels), "I-") && strings.ContainsAny(tag[:1], "BI")
+			isJoined := strings.HasPrefix(continued[tag], "I-") && strings.ContainsAny(tag[:1], "BI")
 			return metrics.IsEntityTag(tag) && tag != "O" && !isJoined
 		}
 		if i := slices.IndexFunc(labels, confusesPipeline); i >= 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/text"
 
 	"carillon/job/recipe"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/run/report"
 )
@@ -58,10 +59,15 @@ func (r *Report) summarySection() (s report.Section) {
 
 // isConstant reports whether a classifier has predicted one class for all records, and was wrong for some of them.
 func (r *Report) isConstant() bool {
-	c := r.Scores.Confusion
-	for class := range c {
-		if c.Tally(class).Predicted == c.Examples() {
-			return c.Correct() < c.Examples()
+	if r.Scores.Task != tasks.SeqCls {
+		return false
+	}
+
+	tallies := r.Scores.ByLabel()
+	sum := tallies.Sum()
+	for _, t := range tallies {
+		if t.Predicted == sum.Support {
+			return sum.Right < sum.Support
 		}
 	}
 	return false

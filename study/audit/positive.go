@@ -45,9 +45,7 @@ func positiveOfTwo(s metrics.Scores) string {
 		return s.Labels[1]
 	}
 
-	first, _ := s.Class(0)
-	second, _ := s.Class(1)
-	if first.Support < second.Support {
+	if tallies := s.ByLabel(); tallies[0].Support < tallies[1].Support {
 		return s.Labels[0]
 	}
 	return s.Labels[1]

@@ -256,7 +256,7 @@ func TestTheIntervalOfAGapCoversIt(t *testing.T) {
 
 func TestAConstantModelGetsAWarning(t *testing.T) {
 	for want, c := range map[bool]metrics.Confusion{true: {{0, 3}, {0, 5}}, false: {{1, 2}, {0, 5}}} {
-		if r := (Report{Scores: metrics.Scores{Confusion: c}}); r.isConstant() != want {
+		if r := (Report{Scores: metrics.Scores{Task: tasks.SeqCls, Confusion: c}}); r.isConstant() != want {
 			t.Errorf("%v: want %v", c, want)
 		}
 	}
