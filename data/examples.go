@@ -27,8 +27,9 @@ type entry struct {
 	// Tokens estimates the tokens that a language model reads and writes, or is 0 for an example with a label.
 	Tokens int32
 
-	swapped  int32  // k for the k-th swapped copy of the record, or 0
-	positive *entry // the example of the same class whose text is this one's positive, or nil
+	swapped  int32     // k for the k-th swapped copy of the record, or 0
+	positive *entry    // the example of the same class whose text is this one's positive, or nil
+	part     *textPart // nil unless a fork has cut the record's text
 
 	// hashes are contentOf, inputOf and then linksOf. They are set by addHashes.
 	hashes []contentHash
@@ -105,6 +106,9 @@ func (e entry) load() (schema.Example, error) {
 
 	for _, rename := range e.origin.listRenames {
 		rename.apply(&x)
+	}
+	if e.part != nil {
+		x.Text = e.part.of(x.Text)
 	}
 	if e.swapped > 0 {
 		x = e.origin.swaps.Copies(x)[e.swapped-1].Example

@@ -45,6 +45,12 @@ func (s exampleSet) key() cache.Key {
 			item.Bool(at.positive != nil)
 		}
 
+		item.Bool(e.part != nil)
+		if e.part != nil {
+			item.Int(e.part.from)
+			item.Int(e.part.to)
+		}
+
 		item.Text(e.Label)
 		item.Text(e.SplitKey)
 		item.Text(e.Stratum)

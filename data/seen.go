@@ -23,6 +23,10 @@ import (
 // maxHolders is the number of training examples above which something that they share is boilerplate, such as a copyright notice.
 const maxHolders = 2
 
+// A plain text may have been cut into chunks at other places for training, so it also counts if enough of its lines were trained on.
+// The share is a judgment: it is above that of a quoted sentence, and below that of a chunk that is shifted by half.
+const maxTrainedShare = 0.25
+
 // overlap says which training examples leak which scored ones.
 type overlap struct {
 	Trained []bool // for each scored example, whether a training example leaks it
@@ -210,10 +214,6 @@ func (s exampleSet) genericForms(scored []schema.Example, holders map[contentHas
 // leakedParts returns the forms and lines by which x counts as trained on. holders has the training examples of each, and
 // generic marks the forms that leak nothing.
 func leakedParts(x schema.Example, holders map[contentHash][]int, generic map[contentHash]bool) []contentHash {
-	// A plain text may have been cut into chunks at other places for training, so it also counts if enough of its lines were
-	// trained on. The share is a judgment: it is above that of a quoted sentence, and below that of a chunk that is shifted by half.
-	const maxTrainedShare = 0.25
-
 	isBoilerplate := func(h contentHash) bool { return len(holders[h]) > maxHolders }
 	isNew := func(h contentHash) bool { return len(holders[h]) == 0 }
 

@@ -13,7 +13,7 @@ type ReadSettings struct {
 	job.Data
 	Seed uint64 // seed of the validation split; Data.SplitSeed is ignored
 
-	Moved string // see job.Fork
+	job.SplitChanges
 
 	TaskType tasks.Task   // "" for any task that fits the records
 	Labels   []string     // the classes, if they are known
@@ -26,13 +26,13 @@ type ReadSettings struct {
 // ReadSettingsOf returns how a job reads its data.
 func ReadSettingsOf(spec job.Spec) ReadSettings {
 	return ReadSettings{
-		Data:     spec.Data,
-		Seed:     spec.SeedOfSplit(),
-		Moved:    spec.Fork.Moved,
-		TaskType: spec.TaskType,
-		Labels:   spec.Labels,
-		Graders:  spec.Graders,
-		Like:     spec.Input.Dataset,
+		Data:         spec.Data,
+		Seed:         spec.SeedOfSplit(),
+		SplitChanges: spec.Fork.SplitChanges,
+		TaskType:     spec.TaskType,
+		Labels:       spec.Labels,
+		Graders:      spec.Graders,
+		Like:         spec.Input.Dataset,
 	}
 }
 

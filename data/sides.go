@@ -2,9 +2,7 @@ package data
 
 import (
 	"context"
-	"encoding/base64"
 	"encoding/binary"
-	"errors"
 	"slices"
 
 	"carillon/data/schema"
@@ -16,8 +14,10 @@ import (
 
 func (f contentHash) short() uint64 { return binary.LittleEndian.Uint64(f[:]) }
 
-func hasHash(sorted []uint64, h contentHash) bool {
-	_, ok := slices.BinarySearch(sorted, h.short())
+func hasHash(sorted []uint64, h contentHash) bool { return isIn(sorted, h.short()) }
+
+func isIn(sorted []uint64, hash uint64) bool {
+	_, ok := slices.BinarySearch(sorted, hash)
 	return ok
 }
 
@@ -34,6 +34,11 @@ func (c *Corpus) Sides(ctx context.Context, earlier job.Sides) (job.Sides, error
 		return job.Sides{}, err
 	}
 
+	anchors, err := examples.anchors(ctx)
+	if err != nil {
+		return job.Sides{}, err
+	}
+
 	var contents, inputs, heldOut, heldOutInputs []uint64
 	for _, e := range examples {
 		if e.Validation {
@@ -45,14 +50,12 @@ func (c *Corpus) Sides(ctx context.Context, earlier job.Sides) (job.Sides, error
 		inputs = append(inputs, e.input().short())
 	}
 
-	trained := sortedSet(contents, inputs)
-	neverTrained := slices.DeleteFunc(slices.Concat(earlier.HeldOut, heldOutInputs), func(h uint64) bool {
-		_, isTrained := slices.BinarySearch(trained, h)
-		return isTrained
-	})
+	trained := sortedSet(contents, inputs, anchors.Trained)
+	isTrained := func(h uint64) bool { return isIn(trained, h) }
+	neverTrained := slices.DeleteFunc(slices.Concat(earlier.HeldOut, heldOutInputs, anchors.HeldOut), isTrained)
 
 	return job.Sides{
-		Trained: sortedSet(earlier.Trained, contents, withoutGeneric(inputs)),
+		Trained: sortedSet(earlier.Trained, contents, withoutGeneric(inputs), anchors.Trained),
 		HeldOut: sortedSet(neverTrained, heldOut),
 	}, nil
 }
@@ -74,26 +77,44 @@ func withoutGeneric(inputs []uint64) (specific []uint64) {
 	return specific
 }
 
-// TrainedBySides is Corpus.Trained for a job whose data is gone. isCertain is false if there is a plain text that the sides do not
-// know, because it may be a trained one that is cut at other places.
+// TrainedBySides is Corpus.Trained for a job whose data is gone. isCertain is false if there are texts that the sides do not know, and
+// no text has an anchor: the sides may then have been recorded without any.
 func TrainedBySides(sides job.Sides, examples []schema.Example) (trained []bool, isCertain bool) {
-	isCertain = true
+	var hasUnknownText, hasAnchor bool
 	for _, x := range examples {
 		isTrained := hasHash(sides.Trained, contentOf(x)) || hasHash(sides.Trained, inputOf(x))
-		trained = append(trained, isTrained)
 
-		if x.Type == schema.TypeText && !isTrained && !hasHash(sides.HeldOut, contentOf(x)) {
-			isCertain = false
+		if x.Type == schema.TypeText && !isTrained {
+			hasTrained, isKnown := hasTrainedPassages(sides, x.Text)
+			hasAnchor = hasAnchor || isKnown
+
+			if !hasHash(sides.HeldOut, contentOf(x)) {
+				isTrained = hasTrained
+				hasUnknownText = true
+			}
 		}
+		trained = append(trained, isTrained)
 	}
-	return trained, isCertain
+	return trained, hasAnchor || !hasUnknownText
 }
 
-// splitsAlike reports whether a fork draws a validation set, and asks for no other one than its parent's.
-func splitsAlike(parent, fork ReadSettings) bool {
+// SplitsAlike reports whether a fork draws a validation set, and asks for no other one than its parent's.
+func SplitsAlike(parent, fork ReadSettings) bool {
 	isDrawn := fork.ValSetSize > 0 || fork.NumFolds > 0
 	hasSameSize := parent.ValSetSize == fork.ValSetSize && parent.NumFolds == fork.NumFolds && parent.Fold == fork.Fold
 	return isDrawn && hasSameSize && parent.SplitBy == fork.SplitBy && parent.Seed == fork.Seed
+}
+
+// keepSides puts the examples on the sides on which the parent had them, and returns what changeSplit needs to do the same.
+func (c *Corpus) keepSides(ctx context.Context, parent job.Sides, settings ReadSettings) (job.SplitChanges, error) {
+	cuts, parent, err := c.examples.cutAsParent(ctx, parent)
+	if err != nil {
+		return job.SplitChanges{}, err
+	}
+
+	moved := c.onWrongSide(parent, settings)
+	c.report.Split.Moved = c.examples.changeSides(moved)
+	return encodeChanges(cuts, moved), nil
 }
 
 // onWrongSide returns the positions of the examples that must change sides. An example that the parent knows keeps its side, and a new
@@ -165,42 +186,4 @@ func (c *Corpus) onWrongSide(parent job.Sides, settings ReadSettings) (positions
 		return nil
 	}
 	return positions
-}
-
-// encodePositions returns the value of job.Fork.Moved for some ascending positions.
-func encodePositions(positions []int) string {
-	var encoded []byte
-	previous := 0
-	for _, position := range positions {
-		encoded = binary.AppendUvarint(encoded, uint64(position-previous))
-		previous = position
-	}
-	return base64.StdEncoding.EncodeToString(encoded)
-}
-
-// changeSides moves the examples of job.Fork.Moved to the other side of the split, and returns their number. Positions after the last
-// example are ignored: the data has changed, which its hash shows.
-func (s exampleSet) changeSides(moved string) (count int, _ error) {
-	errInvalid := errors.New("the spec's fork.moved is not a list of positions")
-
-	encoded, err := base64.StdEncoding.DecodeString(moved)
-	if err != nil {
-		return 0, errInvalid
-	}
-
-	var position uint64
-	for len(encoded) > 0 {
-		difference, size := binary.Uvarint(encoded)
-		if size <= 0 {
-			return 0, errInvalid
-		}
-		encoded = encoded[size:]
-
-		position += difference
-		if position < uint64(len(s)) {
-			s[position].Validation = !s[position].Validation
-			count++
-		}
-	}
-	return count, nil
 }

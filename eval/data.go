@@ -107,12 +107,12 @@ func Validation(ctx context.Context, c *data.Corpus, spec job.Spec) (*Data, erro
 // ReadValidation reads the validation set of a recipe. hash is the expected examples_sha256 of a run, or "" to
 // skip that check. If the data has a different hash, the error is ErrDataChanged.
 func ReadValidation(ctx context.Context, m *predict.Model, r recipe.Recipe, hash string) (*Data, error) {
-	return readValidation(ctx, m, r, hash, "")
+	return readValidation(ctx, m, r, hash, job.SplitChanges{})
 }
 
-// readValidation is ReadValidation for a run that may be a fork. moved is its job.Fork.Moved.
-func readValidation(ctx context.Context, m *predict.Model, r recipe.Recipe, hash, moved string) (*Data, error) {
-	c, spec, err := loadCorpus(ctx, m, r, moved)
+// readValidation is ReadValidation for a run that may be a fork.
+func readValidation(ctx context.Context, m *predict.Model, r recipe.Recipe, hash string, changes job.SplitChanges) (*Data, error) {
+	c, spec, err := loadCorpus(ctx, m, r, changes)
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
@@ -130,7 +130,7 @@ func readValidation(ctx context.Context, m *predict.Model, r recipe.Recipe, hash
 }
 
 // loadCorpus reads a recipe's data as its training does, and resolves the recipe for that data.
-func loadCorpus(ctx context.Context, m *predict.Model, r recipe.Recipe, moved string) (*data.Corpus, job.Spec, error) {
+func loadCorpus(ctx context.Context, m *predict.Model, r recipe.Recipe, changes job.SplitChanges) (*data.Corpus, job.Spec, error) {
 	env := m.Env()
 	spec := r.Spec()
 
@@ -144,7 +144,7 @@ func loadCorpus(ctx context.Context, m *predict.Model, r recipe.Recipe, moved st
 	}
 
 	var facts recipe.Facts
-	facts.Parent.Fork.Moved = moved
+	facts.Parent.Fork.SplitChanges = changes
 
 	c, err := data.Open(ctx, r, &facts, base, env)
 	if err != nil {

@@ -169,7 +169,7 @@ func (s *Source) read(ctx context.Context, m *predict.Model) (*Data, error) {
 // readRun reads the run's own validation set, as the version that has begun the run has read it.
 func (s *Source) readRun(ctx context.Context, m *predict.Model) (d *Data, _ error) {
 	read := func(ctx context.Context) (err error) {
-		d, err = readValidation(ctx, m, *s.recipe, s.run.ExamplesSHA256, s.run.MovedExamples())
+		d, err = readValidation(ctx, m, *s.recipe, s.run.ExamplesSHA256, s.run.SplitChanges())
 		return err
 	}
 

@@ -27,8 +27,15 @@ type Fork struct {
 	// FirstCandidate is the earliest step that can become the best checkpoint. It is Step+1 if no ancestor's evaluations count.
 	FirstCandidate uint64 `json:"first_candidate,omitempty"`
 
-	// Moved encodes the positions of the examples that are on the other side than the validation split puts them, because the parent had
-	// them there (checkpoint/FORMAT.md#state-version-1).
+	SplitChanges
+}
+
+// SplitChanges say how a fork departs from its recipe's validation split, so that its examples stay on the sides on which the parent had
+// them (checkpoint/FORMAT.md#state-version-1).
+type SplitChanges struct {
+	// Cuts encodes the places at which chunks of plain text are divided.
+	Cuts string `json:"cuts,omitempty"`
+	// Moved encodes the positions of the examples that then change sides.
 	Moved string `json:"moved,omitempty"`
 }
 

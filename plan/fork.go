@@ -43,6 +43,10 @@ func (p *Plan) placeFork(ctx context.Context, env run.Env) error {
 		return fmt.Errorf("fork_from: %w; to start a new job from the run's result, %s", err, p.useResultAdvice())
 	}
 
+	if err := p.parent.CheckSplit(p.Spec, p.facts.Parent.Sides); err != nil {
+		return fmt.Errorf("fork_from: %w; to start a new job from the run's result, %s", err, p.useResultAdvice())
+	}
+
 	digest, err := p.parent.Digest(ctx)
 	if err != nil {
 		return fmt.Errorf("fork_from: %w", err)
@@ -69,7 +73,7 @@ func (p *Plan) placeFork(ctx context.Context, env run.Env) error {
 		Digest:         digest,
 		DataSince:      p.parent.Step,
 		FirstCandidate: p.parent.Step + 1,
-		Moved:          p.facts.Parent.Fork.Moved,
+		SplitChanges:   p.facts.Parent.Fork.SplitChanges,
 	}
 
 	hasSameData := own.TrainSHA256 == theirs.TrainSHA256 && own.EpochRows == theirs.EpochRows

@@ -70,11 +70,11 @@ func (r *Run) Sides() (job.Sides, error) {
 	return job.Sides{Trained: hashes[:header.Trained], HeldOut: hashes[header.Trained:]}, nil
 }
 
-// MovedExamples returns the job.Fork.Moved of the run's job. Its recipe gives the run's validation set only together with that.
-func (r *Run) MovedExamples() string {
+// SplitChanges returns those of the run's job. Its recipe gives the run's validation set only together with them.
+func (r *Run) SplitChanges() job.SplitChanges {
 	var spec struct {
 		Fork job.Fork `json:"fork"`
 	}
 	_ = json.Unmarshal(r.Origin.Spec, &spec) // A run without a spec is no fork.
-	return spec.Fork.Moved
+	return spec.Fork.SplitChanges
 }

@@ -66,9 +66,7 @@ func splitOf(earlier job.Spec, r recipe.Recipe) (changes []string) {
 		}
 	}
 
-	isOtherFile := func(d job.Dataset) bool {
-		return !d.Replay && !slices.ContainsFunc(earlier.Datasets, func(old job.Dataset) bool { return run.IsSameData(old.Path, d.Path) })
-	}
+	isOtherFile := func(d job.Dataset) bool { return !d.Replay && !hasDataset(earlier, d) }
 	hasSameData := !slices.ContainsFunc(spec.Datasets, isOtherFile)
 	hasOwnSplit := slices.ContainsFunc(splitKeys, r.Has)
 	isDrawn := spec.ValSetSize > 0 || spec.NumFolds > 0 || !hasOwnSplit
@@ -85,6 +83,11 @@ func splitOf(earlier job.Spec, r recipe.Recipe) (changes []string) {
 	wasDrawn := earlier.ValSetSize > 0 || earlier.NumFolds > 0
 	inherit("split_seed", earlier.SeedOfSplit(), wasDrawn && isDrawn && earlier.SeedOfSplit() != spec.SeedOfSplit())
 	return changes
+}
+
+// hasDataset reports whether a run with the saved settings has read a dataset's path.
+func hasDataset(saved job.Spec, d job.Dataset) bool {
+	return slices.ContainsFunc(saved.Datasets, func(old job.Dataset) bool { return run.IsSameData(old.Path, d.Path) })
 }
 
 // runOf returns the run that has trained a model, or nil.
@@ -224,7 +227,7 @@ func corpusOf(ctx context.Context, env run.Env, r *run.Run, spec job.Spec) (corp
 
 func readUnchanged(ctx context.Context, env run.Env, r *run.Run, spec job.Spec) (*data.Corpus, error) {
 	env.Offline = true
-	spec.Fork.Moved = r.MovedExamples()
+	spec.Fork.SplitChanges = r.SplitChanges()
 
 	corpus, err := data.Load(ctx, spec, env)
 	if err != nil {

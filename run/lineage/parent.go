@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"carillon/checkpoint"
+	"carillon/data"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/objstore"
@@ -81,7 +82,7 @@ func (p *Parent) Digest(ctx context.Context) (string, error) {
 }
 
 // FindSides returns the examples that the parent has trained on and held out. If it has not recorded them, they come from its data
-// files. If those have changed, the result is empty, and FindLeaksBefore warns of that.
+// files. If those have changed, the result is empty.
 func (p *Parent) FindSides(ctx context.Context, env run.Env) (job.Sides, error) {
 	sides, err := p.Sides()
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -98,6 +99,27 @@ func (p *Parent) FindSides(ctx context.Context, env run.Env) (job.Sides, error) 
 		return job.Sides{}, ctx.Err()
 	}
 	return corpus.Sides(ctx, job.Sides{})
+}
+
+// CheckSplit returns an error if a fork is meant to keep the split of one of the parent's files, but FindSides has found none.
+func (p *Parent) CheckSplit(fork job.Spec, sides job.Sides) error {
+	if len(sides.Trained) > 0 || !data.SplitsAlike(data.ReadSettingsOf(p.Spec), data.ReadSettingsOf(fork)) {
+		return nil
+	}
+
+	settings, err := p.Settings()
+	if err != nil {
+		return err
+	}
+
+	for _, d := range fork.Datasets {
+		if hasDataset(settings.Spec(), d) && !d.Replay {
+			return fmt.Errorf("%s has no %s, and its data now gives other examples, so the fork would validate on some that it has "+
+				"trained on: restore %s and put new records into another file, or set val_set_size to 0 and name test_datasets",
+				p.Dir, run.SplitFile, d.Path)
+		}
+	}
+	return nil
 }
 
 // ErrUntrustedStore says that a parent's store has an address with options, and that the user has not named it (run.IsTrustedStore).

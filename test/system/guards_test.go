@@ -110,7 +110,7 @@ func TestAForkOnAGrownFileKeepsItsAncestorsSplit(t *testing.T) {
 		before = sides
 	}
 
-	if child.MovedExamples() == "" || grandchild.MovedExamples() == "" {
+	if child.SplitChanges().Moved == "" || grandchild.SplitChanges().Moved == "" {
 		t.Error("a fork has moved no example, so it tests nothing")
 	}
 

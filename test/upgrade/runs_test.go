@@ -368,6 +368,26 @@ func TestAnEarlierRunIsForked(t *testing.T) {
 	})
 }
 
+func TestARunWithoutItsSplitIsNotForkedOnAFileThatHasGrown(t *testing.T) {
+	eachProject(t, func(t *testing.T, p *project) {
+		parent := p.openRun("lora")
+		if err := os.RemoveAll(parent.Path(run.SplitFile)); err != nil {
+			t.Fatal(err)
+		}
+
+		records := p.read("data.jsonl")
+		grown := slices.Concat(records, bytes.ReplaceAll(records, []byte("bell"), []byte("ball")))
+		if err := os.WriteFile(p.path("data.jsonl"), grown, 0o644); err != nil {
+			t.Fatal(err)
+		}
+
+		_, stderr, err := p.try(onGo("train", "lora", "--fork", fmt.Sprint(parent.Steps), "--out", "fork")...)
+		if err == nil || !strings.Contains(stderr, "has no split.bin, and its data now gives other examples") {
+			t.Errorf("got %v: %s", err, stderr)
+		}
+	})
+}
+
 func TestReproducingAnEarlierRunNamesItsProgram(t *testing.T) {
 	eachProject(t, func(t *testing.T, p *project) {
 		r := p.openRun("finished")

@@ -1,0 +1,120 @@
+package data
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"carillon/job"
+	"carillon/job/recipe"
+	"carillon/job/tasks"
+)
+
+// textLines returns the lines with some numbers. Every fortieth is followed by the same notice.
+func textLines(from, to int) string {
+	var b strings.Builder
+	for i := from; i < to; i++ {
+		fmt.Fprintf(&b, "bell %d%s\n", i, strings.Repeat(" rings", i*i%17))
+		if i%40 == 0 {
+			b.WriteString(strings.Repeat("All rights are reserved.\n", 12))
+		}
+	}
+	return b.String()
+}
+
+// openText reads a plain text as a new job does, or as a fork of a job with the same recipe if parent is not nil.
+func openText(t *testing.T, text string, parent *job.Sides) (*Corpus, job.Spec) {
+	t.Helper()
+	r := must(recipe.New("base", job.Dataset{Path: file(t, "book.txt", text)}).With("val_set_size=0.2"))
+
+	var facts recipe.Facts
+	if parent != nil {
+		facts.Parent = recipe.Parent{Spec: new(r.Spec()), Sides: *parent}
+	}
+	c := must(Open(t.Context(), r, &facts, tasks.Decoder, nil))
+
+	spec := r.Spec()
+	spec.RemoveOverlap = true
+	spec.Fork = facts.Parent.Fork
+	return c, spec
+}
+
+// sidesOfLines says for each numbered line whether it is held out.
+func sidesOfLines(c *Corpus) map[string]bool {
+	isHeldOut := map[string]bool{}
+	for _, x := range whole(c.examples) {
+		for line := range strings.Lines(x.Text) {
+			if strings.HasPrefix(line, "bell") {
+				isHeldOut[line] = x.Validation
+			}
+		}
+	}
+	return isHeldOut
+}
+
+func TestAForkKeepsTheSidesOfAPlainTextThatHasChanged(t *testing.T) {
+	const n = 6000
+
+	parent, _ := openText(t, textLines(1000, n), nil)
+	parentSides := must(parent.Sides(t.Context(), job.Sides{}))
+	wasHeldOut := sidesOfLines(parent)
+
+	for name, text := range map[string]string{
+		"a little at the front": textLines(900, n),
+		"much at the front":     textLines(0, n),
+		"in the middle":         textLines(1000, 2500) + textLines(n, n+100) + textLines(2500, n),
+		"at the end":            textLines(1000, n+2000),
+		"a part is removed":     textLines(1000, 1100) + textLines(1200, n),
+		"words are corrected":   strings.ReplaceAll(textLines(1000, n), "77 rings", "77 tolls and rings"),
+	} {
+		sides := parentSides
+
+		// The second generation has the text of the first.
+		var hashes []Hashes
+		for range 2 {
+			fork, spec := openText(t, text, &sides)
+
+			var read strings.Builder
+			for _, x := range whole(fork.examples) {
+				read.WriteString(x.Text)
+			}
+			if read.String() != text {
+				t.Fatalf("%s: the examples are not the text", name)
+			}
+
+			changed := 0
+			for line, isHeldOut := range sidesOfLines(fork) {
+				if before, isKnown := wasHeldOut[line]; isKnown && before != isHeldOut {
+					changed++
+				}
+			}
+			if changed > 0 {
+				t.Errorf("%s: %d lines have changed sides", name, changed)
+			}
+
+			trained, isCertain := TrainedBySides(sides, must(fork.Validation(t.Context())))
+			if slices.Contains(trained, true) || !isCertain {
+				t.Errorf("%s: the parent seems to have trained on the validation set: %v, certain: %v", name, trained, isCertain)
+			}
+
+			// A resumed job has only its spec.
+			hashes = append(hashes, must(fork.Hashes(t.Context())), must(must(Load(t.Context(), spec, nil)).Hashes(t.Context())))
+			sides = must(fork.Sides(t.Context(), sides))
+		}
+
+		if slices.ContainsFunc(hashes, func(h Hashes) bool { return h.Examples != hashes[0].Examples }) {
+			t.Errorf("%s: a fork's spec, or its own fork, gives other examples", name)
+		}
+	}
+}
+
+func TestSidesKnowATrainedTextThatIsDividedElsewhere(t *testing.T) {
+	parent, _ := openText(t, textLines(1000, 6000), nil)
+	other, _ := openText(t, textLines(900, 6000), nil)
+
+	trained, isCertain := TrainedBySides(must(parent.Sides(t.Context(), job.Sides{})), must(other.Validation(t.Context())))
+	if !slices.Contains(trained, true) || !isCertain {
+		t.Errorf("trained: %v, certain: %v", trained, isCertain)
+	}
+}
