@@ -112,6 +112,10 @@ func (p *Plan) build(ctx context.Context, env run.Env) (*Plan, error) {
 	if err := p.checkMetric(); err != nil {
 		return nil, job.BadInput(err)
 	}
+	if err := p.Spec.CheckSize(); err != nil {
+		return nil, job.BadInput(err)
+	}
+
 	p.noteBase()
 	if err := p.noteFormat(ctx); err != nil {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"carillon/cluster/ledger"
+	"carillon/job"
 )
 
 // This file limits the size of every field of a user's request. The coordinators keep these fields in memory and in
@@ -32,7 +33,7 @@ var bounds = map[string]bound{
 	"": name, // a request that is only a string
 
 	"JobInfo.ID":       name,
-	"JobInfo.Spec":     {max: 256 << 10},
+	"JobInfo.Spec":     {max: job.MaxSpecBytes},
 	"JobInfo.Params":   {max: 1 << 20},
 	"JobInfo.Identity": hash,
 	"JobInfo.DataHash": hash,
