@@ -35,6 +35,38 @@ func (t labelSetScorer) setTarget(o *Outcome, labels []string) {
 
 func (labelSetScorer) decisions(labels []string) int { return len(labels) }
 
+// atThreshold compares the outputs themselves, because a low threshold gives each record most labels, whose names take long to look up.
+func (labelSetScorer) atThreshold(r *Result) func(float64) metrics.Values {
+	all := r.allLabels()
+	measured := r.measured()
+
+	truth := make([][]bool, len(measured))
+	for i, o := range measured {
+		truth[i] = predict.Among(all, o.labels)
+	}
+
+	return func(threshold float64) metrics.Values {
+		cutoff := predict.Cutoff(threshold)
+		s := metrics.Scores{Values: metrics.Values{}, Examples: len(measured), Tallies: make(metrics.Tallies, len(all))}
+		predicted := make([]bool, len(all))
+
+		right := 0
+		for i, o := range measured {
+			for k, output := range o.Prediction.Outputs {
+				predicted[k] = output > cutoff
+			}
+
+			s.Tallies.Add(truth[i], predicted)
+			if slices.Equal(truth[i], predicted) {
+				right++
+			}
+		}
+
+		scoreLabelSets(&s, right)
+		return s.Values
+	}
+}
+
 func (labelSetScorer) loss(o *Outcome, labels []string) (float64, int) {
 	return metrics.LabelSetLoss(o.Prediction.Outputs, predict.Among(labels, o.labels)), 1
 }
@@ -71,15 +103,16 @@ func (labelSetScorer) scorePredictions(r *Result, s *metrics.Scores) {
 
 	right := 0
 	for _, o := range r.measured() {
-		predicted := predict.Among(all, o.Prediction.Labels)
-		for i, occurs := range predict.Among(all, o.labels) {
-			s.Tallies[i].Add(occurs, predicted[i])
-		}
+		s.Tallies.Add(predict.Among(all, o.labels), predict.Among(all, o.Prediction.Labels))
 		if r.isRight(o) {
 			right++
 		}
 	}
+	scoreLabelSets(s, right)
+}
 
+// scoreLabelSets sets the metrics of s.Tallies. right is the number of records whose labels are all right.
+func scoreLabelSets(s *metrics.Scores, right int) {
 	s.Values.Set(metrics.Accuracy, float64(right)/float64(s.Examples))
 	s.Values.Set(metrics.MacroF1, s.Tallies.MacroF1())
 	setMicroAverages(s, metrics.MicroF1)

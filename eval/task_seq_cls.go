@@ -44,6 +44,18 @@ func (o *Outcome) predictedClass(classes []string) int {
 
 func (classScorer) decisions([]string) int { return 1 }
 
+func (classScorer) atThreshold(r *Result) func(float64) metrics.Values {
+	tried := Result{Task: r.Task, Labels: r.Labels, Outcomes: slices.Clone(r.Outcomes), predictionsOnly: true}
+	measured := tried.measured()
+
+	return func(threshold float64) metrics.Values {
+		for _, o := range measured {
+			predict.Decide(r.Task, &o.Prediction, r.Labels, threshold)
+		}
+		return tried.Scores().Values
+	}
+}
+
 func (classScorer) loss(o *Outcome, _ []string) (float64, int) {
 	if o.unknown != nil {
 		return 0, 0

@@ -16,6 +16,8 @@ import (
 type decider interface {
 	// decisions returns the number of yes-or-no decisions in a prediction: 1, or one per label for multi_label.
 	decisions(labels []string) int
+	// atThreshold returns a function that scores the predictions which a threshold gives. It leaves r unchanged.
+	atThreshold(r *Result) func(threshold float64) metrics.Values
 }
 
 // thresholdExamples is the largest number of examples on which a threshold is chosen, and thresholdFolds the
@@ -123,18 +125,11 @@ func bestThreshold(r *Result) float64 {
 	}
 
 	task := scorerOf(r.Task).(decider)
-	tried := Result{Task: r.Task, Labels: r.Labels, Outcomes: slices.Clone(r.Outcomes), predictionsOnly: true}
-	measured := tried.measured()
-
-	scoreAt := func(threshold float64) float64 {
-		for _, o := range measured {
-			predict.Decide(r.Task, &o.Prediction, r.Labels, threshold)
-		}
-		return tried.Scores().Values[key] // An undefined score counts as 0.
-	}
+	scoresAt := task.atThreshold(r)
+	scoreAt := func(threshold float64) float64 { return scoresAt(threshold)[key] } // An undefined score counts as 0.
 
 	best := job.DefaultThreshold
-	toBeat := scoreAt(best) + 1/math.Sqrt(float64(len(measured)*task.decisions(r.Labels)))
+	toBeat := scoreAt(best) + 1/math.Sqrt(float64(len(r.measured())*task.decisions(r.Labels)))
 	for distance := 1.0; distance < 50; distance++ {
 		for _, threshold := range []float64{(50 - distance) / 100, (50 + distance) / 100} {
 			if score := scoreAt(threshold); score > toBeat {

@@ -2,6 +2,7 @@ package eval
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"testing"
@@ -60,6 +61,24 @@ func TestBestThreshold(t *testing.T) {
 
 		if !slices.EqualFunc(before, tt.result.Outcomes, func(a, b Outcome) bool { return a.Prediction.Class == b.Prediction.Class }) {
 			t.Errorf("%s: the predictions have changed", tt.name)
+		}
+	}
+}
+
+func TestAThresholdIsTriedAsItIsApplied(t *testing.T) {
+	r := resultOf(tasks.MultiLabel, "", texts{0.2, 3, 7}, texts{0.6, 5, 2})
+	r.Outcomes[0].Example.Labels = []string{"b", "unknown"}
+	labelSetScorer{}.setTarget(&r.Outcomes[0], r.Labels)
+	r.predictionsOnly = true
+
+	for _, threshold := range []float64{0.1, 0.5, 0.9} {
+		tried := labelSetScorer{}.atThreshold(r)(threshold)
+		for _, o := range r.measured() {
+			predict.Decide(r.Task, &o.Prediction, r.Labels, threshold)
+		}
+
+		if want := r.Scores().Values; !maps.Equal(tried, want) {
+			t.Errorf("%v: got %v, want %v", threshold, tried, want)
 		}
 	}
 }

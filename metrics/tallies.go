@@ -38,6 +38,13 @@ func (t Tally) Score() Score {
 // Tallies has a tally for each label.
 type Tallies []Tally
 
+// Add counts one text. For each label, occurs says whether the text really has it, and predicted whether the model gave it.
+func (all Tallies) Add(occurs, predicted []bool) {
+	for i := range all {
+		all[i].Add(occurs[i], predicted[i])
+	}
+}
+
 // Sum adds up the tallies. The scores of the sum are the micro averages.
 func (all Tallies) Sum() (sum Tally) {
 	for _, t := range all {

@@ -61,7 +61,8 @@ type decider interface {
 // Decide sets the class or the labels of a prediction by comparing its outputs with a threshold.
 // task.HasThreshold(labels) must be true.
 func Decide(task tasks.Task, p *Prediction, labels []string, threshold float64) {
-	predictorOf(task).(decider).decide(p, labels, logit(threshold))
+	predictorOf(task).(decider).decide(p, labels, Cutoff(threshold))
 }
 
-func logit(p float64) float64 { return strictmath.Log(p / (1 - p)) }
+// Cutoff returns the output above which a threshold says yes.
+func Cutoff(threshold float64) float64 { return strictmath.Log(threshold / (1 - threshold)) }

@@ -40,7 +40,7 @@ func positiveOfTwo(s metrics.Scores) string {
 		return s.Labels[0]
 	case firstIsNegative && !secondIsNegative:
 		return s.Labels[1]
-	case s.Confusion == nil:
+	case len(s.ByLabel()) == 0:
 		// The records have no labels, so the rarer class is unknown.
 		return s.Labels[1]
 	}
