@@ -264,7 +264,10 @@ func (c *collector) addExample(found *collected, k int, r records.Record) error 
 
 	for _, mark := range c.rules.marks {
 		if err := mark.Check(r); err != nil {
-			column, _, _ := strings.Cut(mark.Column, ".")
+			column := mark.Column
+			if _, isFlat := r.Fields[column]; !isFlat {
+				column, _, _ = strings.Cut(column, ".")
+			}
 			return job.FixableInDataset(err, "remove_columns", strings.Join(append(slices.Clip(c.RemoveColumns), column), ","))
 		}
 	}

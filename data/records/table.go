@@ -49,17 +49,14 @@ func newTable(f *File, rows rowSource, d job.Dataset) (*table, error) {
 		defaultMark = ','
 	}
 
-	footer := t.footerOf(bottom)
-	if footer != nil {
-		t.totalLine = footer[0].line
-	}
-
+	footer := t.findFooter(bottom)
 	tallies := t.tallyColumns(rows)
-	if footer != nil && t.checkTotal(footer[0], rows, tallies, defaultMark) {
-		t.totalLine = 0
-		for _, r := range footer {
+	for footer != nil && t.checkTotal(footer[0], rows, tallies, defaultMark) {
+		rest := t.findFooter(footer[1:])
+		for _, r := range footer[:len(footer)-len(rest)] {
 			tallyRow(tallies, r)
 		}
+		footer = rest
 	}
 
 	if err := t.nameColumns(tallies, top[0].line); err != nil {

@@ -23,12 +23,15 @@ func mayBeTotal(r row) bool {
 // maxFooter is the most rows that end a table from its totals on, such as an average and a note on the source.
 const maxFooter = 5
 
-// footerOf returns the table's last rows from the first one that may have totals, or nil.
-func (t *table) footerOf(bottom []row) []row {
+// findFooter returns the table's last rows from the first one that may have totals, or nil. It ends the table's body there.
+func (t *table) findFooter(bottom []row) []row {
 	i := slices.IndexFunc(bottom, func(r row) bool { return r.line > t.bodyLine && mayBeTotal(r) })
 	if i < 0 || t.width < 2 {
+		t.totalLine = 0
 		return nil
 	}
+
+	t.totalLine = bottom[i].line
 	return bottom[i:]
 }
 
