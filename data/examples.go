@@ -109,6 +109,7 @@ func (e entry) load() (schema.Example, error) {
 	}
 	if e.part != nil {
 		x.Text = e.part.of(x.Text)
+		x.Record = x.Record.WithText(x.Text)
 	}
 	if e.swapped > 0 {
 		x = e.origin.swaps.Copies(x)[e.swapped-1].Example

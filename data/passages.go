@@ -36,9 +36,10 @@ func possibleAnchors(text string) iter.Seq2[int, uint64] {
 
 func isText(e entry) bool { return e.Type == schema.TypeText }
 
-// anchors returns the anchors that are recorded for the set's texts.
+// anchors returns the anchors that are recorded for the set's texts. Those of boilerplate are not.
 func (s exampleSet) anchors(ctx context.Context) (job.Sides, error) {
 	return scan(ctx, s.where(isText), "recording the split", nil, func(texts iter.Seq[schema.Example]) (sides job.Sides) {
+		counts := map[uint64]int{}
 		for x := range texts {
 			side := &sides.Trained
 			if x.Validation {
@@ -49,10 +50,15 @@ func (s exampleSet) anchors(ctx context.Context) (job.Sides, error) {
 			for offset, hash := range possibleAnchors(x.Text) {
 				if offset >= next {
 					*side = append(*side, hash)
+					counts[hash]++
 					next = offset + anchorSize
 				}
 			}
 		}
+
+		isBoilerplate := func(hash uint64) bool { return counts[hash] > maxHolders }
+		sides.Trained = slices.DeleteFunc(sides.Trained, isBoilerplate)
+		sides.HeldOut = slices.DeleteFunc(sides.HeldOut, isBoilerplate)
 		return sides
 	})
 }
@@ -128,16 +134,22 @@ func (s exampleSet) findPassages(ctx context.Context, parent job.Sides) (all []p
 		return nil, err
 	}
 
+	isWhole := func(e entry) bool {
+		return hasHash(parent.Trained, e.content()) || hasHash(parent.HeldOut, e.content())
+	}
+
 	for i, e := range s {
-		if hasHash(parent.Trained, e.content()) || hasHash(parent.HeldOut, e.content()) {
+		if isWhole(e) {
 			continue
 		}
 
-		// A chunk begins in the passage with which the previous one ends.
+		// A chunk begins in the passage with which the previous one ends. If that is the parent's and this one has nothing of it, the
+		// parent has left this one out.
 		passages := slices.Clone(anchors[i])
 		isContinuation := i > 0 && s[i-1].Continued
 		beginsAtAnchor := passages != nil && passages[0].offset == 0
-		if before := anchors[i-1]; isContinuation && before != nil && !beginsAtAnchor {
+		isLeftOut := isContinuation && passages == nil && isWhole(s[i-1])
+		if before := anchors[i-1]; isContinuation && before != nil && !beginsAtAnchor && !isLeftOut {
 			passages = slices.Insert(passages, 0, before[len(before)-1])
 		}
 		if passages == nil {

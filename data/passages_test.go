@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
@@ -24,9 +25,9 @@ func textLines(from, to int) string {
 }
 
 // openText reads a plain text as a new job does, or as a fork of a job with the same recipe if parent is not nil.
-func openText(t *testing.T, text string, parent *job.Sides) (*Corpus, job.Spec) {
+func openText(t *testing.T, text string, parent *job.Sides, keys ...string) (*Corpus, job.Spec) {
 	t.Helper()
-	r := must(recipe.New("base", job.Dataset{Path: file(t, "book.txt", text)}).With("val_set_size=0.2"))
+	r := must(recipe.New("base", job.Dataset{Path: file(t, "book.txt", text)}).With(append(keys, "val_set_size=0.2")...))
 
 	var facts recipe.Facts
 	if parent != nil {
@@ -78,6 +79,9 @@ func TestAForkKeepsTheSidesOfAPlainTextThatHasChanged(t *testing.T) {
 			var read strings.Builder
 			for _, x := range whole(fork.examples) {
 				read.WriteString(x.Text)
+				if x.Record.Fields["text"] != x.Text {
+					t.Errorf("%s: %s has another text than its record", name, x.From)
+				}
 			}
 			if read.String() != text {
 				t.Fatalf("%s: the examples are not the text", name)
@@ -106,6 +110,27 @@ func TestAForkKeepsTheSidesOfAPlainTextThatHasChanged(t *testing.T) {
 		if slices.ContainsFunc(hashes, func(h Hashes) bool { return h.Examples != hashes[0].Examples }) {
 			t.Errorf("%s: a fork's spec, or its own fork, gives other examples", name)
 		}
+	}
+}
+
+func TestAForkOnTheSameTextHasTheSameExamples(t *testing.T) {
+	text := textLines(0, 10_000)
+	parent, _ := openText(t, text, nil, "train_share=0.5")
+	fork, spec := openText(t, text, new(must(parent.Sides(t.Context(), job.Sides{}))), "train_share=0.5")
+
+	if must(fork.Hashes(t.Context())).Examples != must(parent.Hashes(t.Context())).Examples {
+		t.Errorf("the fork has other examples: %+v", spec.Fork.SplitChanges)
+	}
+}
+
+func TestACommonBeginningIsNoTrainedText(t *testing.T) {
+	document := func(i int) schema.Example {
+		return schema.Example{Type: schema.TypeText, Text: strings.Repeat("All rights are reserved. ", 24) + fmt.Sprint("bell ", i)}
+	}
+	sides := must(corpusOf(document(1), document(2), document(3)).Sides(t.Context(), job.Sides{}))
+
+	if trained, _ := TrainedBySides(sides, []schema.Example{document(3), document(4)}); !slices.Equal(trained, []bool{true, false}) {
+		t.Errorf("trained: %v", trained)
 	}
 }
 

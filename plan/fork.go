@@ -43,10 +43,6 @@ func (p *Plan) placeFork(ctx context.Context, env run.Env) error {
 		return fmt.Errorf("fork_from: %w; to start a new job from the run's result, %s", err, p.useResultAdvice())
 	}
 
-	if err := p.parent.CheckSplit(p.Spec, p.facts.Parent.Sides); err != nil {
-		return fmt.Errorf("fork_from: %w; to start a new job from the run's result, %s", err, p.useResultAdvice())
-	}
-
 	digest, err := p.parent.Digest(ctx)
 	if err != nil {
 		return fmt.Errorf("fork_from: %w", err)
@@ -64,6 +60,8 @@ func (p *Plan) placeFork(ctx context.Context, env run.Env) error {
 	if hashes.Examples == p.parent.ExamplesSHA256 {
 		p.parent.Lineage.TrainSHA256 = own.TrainSHA256
 		p.parent.Lineage.ValidationSHA256 = own.ValidationSHA256
+	} else if err := p.parent.CheckSplit(p.Spec, p.facts.Parent.Sides); err != nil {
+		return fmt.Errorf("fork_from: %w; to start a new job from the run's result, %s", err, p.useResultAdvice())
 	}
 
 	before := p.parent.Spec

@@ -19,6 +19,12 @@ const minTextChunk = 16 << 10
 // textField is the only field of a plain text's records.
 const textField = "text"
 
+// WithText returns a chunk of a plain text with only a part of its text.
+func (r Record) WithText(part string) Record {
+	r.Fields = map[string]any{textField: part}
+	return r
+}
+
 // textUnit selects whether a plain text yields one record per chunk or per line.
 type textUnit int
 

@@ -112,14 +112,11 @@ func (p *Parent) CheckSplit(fork job.Spec, sides job.Sides) error {
 		return err
 	}
 
-	for _, d := range fork.Datasets {
-		if hasDataset(settings.Spec(), d) && !d.Replay {
-			return fmt.Errorf("%s has no %s, and its data now gives other examples, so the fork would validate on some that it has "+
-				"trained on: restore %s and put new records into another file, or set val_set_size to 0 and name test_datasets",
-				p.Dir, run.SplitFile, d.Path)
-		}
+	if !slices.ContainsFunc(fork.Datasets, func(d job.Dataset) bool { return !d.Replay && hasDataset(settings.Spec(), d) }) {
+		return nil
 	}
-	return nil
+	return fmt.Errorf("%s has no %s, and its data now gives other examples, so the fork would validate on some that it has trained on: "+
+		"restore its files and put new records into another, or validate on test_datasets instead of a split", p.Dir, run.SplitFile)
 }
 
 // ErrUntrustedStore says that a parent's store has an address with options, and that the user has not named it (run.IsTrustedStore).
