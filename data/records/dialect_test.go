@@ -133,7 +133,9 @@ func TestRowsBelowTheTotalsAreBad(t *testing.T) {
 	}
 
 	checkRecords(t, job.Dataset{Path: file(t, "x.csv", table+"total,3\ngood,4\n")}, "text|score / fine|4.5 / bad|1 / total|3 / good|4")
-	checkRead(t, job.Dataset{Path: file(t, "x.csv", table+"sum,3\nTotal,8.5\n")}, "text|score / fine|4.5 / bad|1 / sum|3", "line 5 left out")
+
+	both := job.Dataset{Path: file(t, "x.csv", table+"sum,3\nTotal,8.5\n")}
+	checkRead(t, both, "text|score / fine|4.5 / bad|1 / sum|3", "line 5 left out")
 }
 
 func TestWorkbookWithATitleAndATotal(t *testing.T) {
