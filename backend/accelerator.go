@@ -145,6 +145,7 @@ func (o Options) prepare(ctx context.Context, d accelerator) (Choice, error) {
 	c.Devices = result.Passed
 	c.Memory = lesserLimit(result.Memory, o.Memory)
 	c.NominalMemory = result.NominalMemory
+	c.Capability = result.Capability
 	c.Exclusive = result.Exclusive
 
 	summary := fmt.Sprintf("%s: %d x %s, XLA's plugin %s, tried: within %.0e of the Go backend",

@@ -144,6 +144,8 @@ type Choice struct {
 
 	// NominalMemory is the size of each device in bytes, whatever is free or allowed. It is 0 if unknown, as for the fake GPU.
 	NominalMemory int64
+	// Capability is an NVIDIA GPU's compute capability, such as 8.9, or 0.
+	Capability float64
 
 	Exclusive bool     // only one process at a time can open the devices
 	Unused    []string // a reason for each of the machine's devices that is not in Devices

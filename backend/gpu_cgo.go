@@ -11,7 +11,7 @@ import (
 )
 
 // selectGPUs chooses the GPUs to open, and loads the NVIDIA libraries that came with the plugin. It sets c.Devices,
-// c.NominalMemory, c.Exclusive, c.Notes and c.Unused.
+// c.NominalMemory, c.Capability, c.Exclusive, c.Notes and c.Unused.
 func (o Options) selectGPUs(c *Choice, plugin string) (nvidia.Selection, error) {
 	machine, err := nvidia.QueryDevices(o.Devices)
 	if err != nil {
@@ -30,6 +30,7 @@ func (o Options) selectGPUs(c *Choice, plugin string) (nvidia.Selection, error) 
 		c.Devices = append(c.Devices, g.Number)
 		c.Exclusive = c.Exclusive || g.Exclusive
 		c.NominalMemory = lesserLimit(g.NominalMemory(), c.NominalMemory)
+		c.Capability = g.Capability // They are all of one model.
 	}
 	c.Notes = selection.Notes()
 	c.Unused = selection.Unused

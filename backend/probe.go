@@ -37,6 +37,7 @@ type TestResult struct {
 
 	// The remaining fields are copied from the Choice of the backend that the test has opened.
 	NominalMemory int64    `json:"nominal_memory,omitempty"` // the size of each device, in bytes
+	Capability    float64  `json:"capability,omitempty"`     // their compute capability
 	Exclusive     bool     `json:"exclusive,omitempty"`      // only one process at a time can open the devices
 	Unused        []string `json:"unused,omitempty"`         // a reason for each of the machine's devices that was not opened
 	Notes         []string `json:"notes,omitempty"`          // what the user should know about the devices
@@ -216,6 +217,7 @@ func probe(ctx context.Context, o Options, runReference probeFunc) (TestResult, 
 		Device:        cmp.Or(c.Device, c.Kind),
 		Memory:        c.Memory,
 		NominalMemory: c.NominalMemory,
+		Capability:    c.Capability,
 		Exclusive:     c.Exclusive,
 		Unused:        c.Unused,
 		Notes:         c.Notes,

@@ -1,6 +1,7 @@
 package steptime
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -54,16 +55,19 @@ var l4 = Device{Name: "L4", Kind: backend.CUDA, Memory: 24e9, BF16: 121e12, Floa
 var knownDevices = []Device{
 	{Name: "A10", Kind: backend.CUDA, Memory: 24e9, BF16: 125e12, Float32: 31e12, Float64: 0.49e12, Bandwidth: 600e9},
 	{Name: "A10G", Kind: backend.CUDA, Memory: 24e9, BF16: 70e12, Float32: 31e12, Float64: 0.49e12, Bandwidth: 600e9},
+	{Name: "A30", Kind: backend.CUDA, Memory: 24e9, BF16: 165e12, Float32: 10.3e12, Float64: 5.2e12, Bandwidth: 933e9},
 	{Name: "A100-40GB", Kind: backend.CUDA, Memory: 40e9, BF16: 312e12, Float32: 19.5e12, Float64: 9.7e12, Bandwidth: 1555e9, NVLink: true},
 	{Name: "A100-80GB", Kind: backend.CUDA, Memory: 80e9, BF16: 312e12, Float32: 19.5e12, Float64: 9.7e12, Bandwidth: 2039e9, NVLink: true},
 	{Name: "A100-40GB-PCIe", Kind: backend.CUDA, Memory: 40e9, BF16: 312e12, Float32: 19.5e12, Float64: 9.7e12, Bandwidth: 1555e9},
 	{Name: "A100-80GB-PCIe", Kind: backend.CUDA, Memory: 80e9, BF16: 312e12, Float32: 19.5e12, Float64: 9.7e12, Bandwidth: 1935e9},
+	{Name: "B200", Kind: backend.CUDA, Memory: 180e9, BF16: 2250e12, Float32: 75e12, Float64: 37e12, Bandwidth: 7700e9, NVLink: true},
 	H100,
 	{Name: "H100-PCIe", Kind: backend.CUDA, Memory: 80e9, BF16: 756e12, Float32: 51e12, Float64: 26e12, Bandwidth: 2000e9},
 	{Name: "H200", Kind: backend.CUDA, Memory: 141e9, BF16: 989e12, Float32: 67e12, Float64: 34e12, Bandwidth: 4800e9, NVLink: true},
 	l4,
 	{Name: "L40S", Kind: backend.CUDA, Memory: 48e9, BF16: 362e12, Float32: 91e12, Float64: 1.4e12, Bandwidth: 864e9},
 	{Name: "RTX4090", Kind: backend.CUDA, Memory: 24e9, BF16: 165e12, Float32: 82e12, Float64: 1.3e12, Bandwidth: 1008e9},
+	{Name: "RTX5090", Kind: backend.CUDA, Memory: 32e9, BF16: 209e12, Float32: 105e12, Float64: 1.6e12, Bandwidth: 1792e9},
 	// A T4 has no bfloat16 units, so it multiplies such numbers at its float32 rate.
 	{Name: "T4", Kind: backend.CUDA, Memory: 16e9, BF16: 8.1e12, Float32: 8.1e12, Float64: 0.25e12, Bandwidth: 320e9},
 	// A TPU computes a float32 matmul as six bfloat16 matmuls, so its float32 rate is a sixth of its bfloat16 rate.
@@ -134,8 +138,30 @@ func DeviceOf(model string, memory int64) (found Device, ok bool) {
 	return found, ok
 }
 
-// AssumedDevice returns the data sheet by which a node decides where to keep its state and its weights. An unknown GPU counts as an
-// L4, which is slow and has no NVLink, and the fake GPU as an H100.
+// newestOfCapability names the newest known GPU of each compute capability, in ascending order of that.
+var newestOfCapability = []struct {
+	capability float64
+	name       string
+}{
+	{7.5, "T4"}, {8.0, "A100"}, {8.6, "A10G"}, {8.9, "L40S"}, {9.0, "H200"}, {10.0, "B200"}, {12.0, "RTX5090"},
+}
+
+// likeUnknown returns the newest known GPU whose compute capability is nearest below that of c, or an L4 if c has none. It has the
+// memory of c, and no NVLink if the name of c says PCIe.
+func likeUnknown(c backend.Choice) Device {
+	d := l4
+	for _, newest := range newestOfCapability {
+		if newest.capability <= c.Capability {
+			d, _ = DeviceOf(newest.name, c.NominalMemory)
+		}
+	}
+
+	d.Memory = cmp.Or(float64(c.NominalMemory), d.Memory)
+	d.NVLink = d.NVLink && !strings.Contains(strings.ToLower(c.Device), "pcie")
+	return d
+}
+
+// AssumedDevice returns the data sheet by which a node decides where to keep its state and its weights. The fake GPU counts as an H100.
 func AssumedDevice(c backend.Choice) Device {
 	d, isKnown := DeviceOf(c.Device, c.NominalMemory)
 	switch {
@@ -143,7 +169,7 @@ func AssumedDevice(c backend.Choice) Device {
 	case c.Kind == backend.FakeGPU:
 		d = H100
 	default:
-		d = l4
+		d = likeUnknown(c)
 	}
 
 	d.Kind = c.Kind

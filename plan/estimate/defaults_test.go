@@ -299,6 +299,16 @@ func TestTheGPUsOfAMachineShareTheState(t *testing.T) {
 		t.Errorf("%+v: %.3f bytes a parameter pass the host, and %.2f go to each further GPU", e.Step.Placement, throughHost, betweenGPUs)
 	}
 
+	for _, gpu := range []backend.Choice{
+		{Kind: backend.CUDA, Device: "NVIDIA B200", Capability: 10.0, NominalMemory: 180e9},
+		{Kind: backend.CUDA, Device: "NVIDIA H800", Capability: 9.0, NominalMemory: 80e9},
+	} {
+		m := steptime.Machines{Count: 1, Devices: 8, Cores: 96, Device: steptime.AssumedDevice(gpu)}
+		if placement := estimate(t, p, m).Step.Placement; !placement.OnDevices {
+			t.Errorf("on eight of %s: %+v", gpu.Device, placement)
+		}
+	}
+
 	if small := estimate(t, p, machinesOf(t, 1, "4xL4", 48)).Step.Placement; small.OnDevices || !strings.Contains(small.Why, "would need") {
 		t.Errorf("on four L4s: %+v", small)
 	}
