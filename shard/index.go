@@ -62,17 +62,20 @@ func (x Index) CountPadding(p Sampler, steps uint64) Padding {
 		return Padding{}
 	}
 
-	maxSteps := uint64(max(1, maxCountedRows/(p.Lanes*p.MicroBatch)))
-
 	var count Padding
 	var picks []pick
-	for step := range min(steps, maxSteps) {
+	for step := range p.CountedSteps(steps) {
 		for lane := range p.Lanes {
 			picks = s.lanePicks(picks, p, step, lane)
 			count.add(s, p, picks)
 		}
 	}
 	return count
+}
+
+// CountedSteps returns how many of some steps CountPadding simulates.
+func (p Sampler) CountedSteps(steps uint64) uint64 {
+	return min(steps, uint64(max(1, maxCountedRows/(p.Lanes*p.MicroBatch))))
 }
 
 // add counts a lane's batch. A lane without examples computes nothing.

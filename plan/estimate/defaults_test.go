@@ -14,6 +14,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"carillon/backend"
 	"carillon/cluster/api"
 	"carillon/internal/testtool"
 	"carillon/internal/tokenizer/tokenizertest"
@@ -22,7 +23,6 @@ import (
 	"carillon/model/steptime"
 	"carillon/plan"
 	"carillon/run"
-	"carillon/shard"
 )
 
 var update = flag.Bool("update", false, "write the computed tables of the docs")
@@ -224,13 +224,7 @@ func cellsOf(t *testing.T, p *plan.Plan, m steptime.Machines) []string {
 		humanize.Bytes(uint64(step.Copied)),
 		seconds(step.Seconds()),
 		fmt.Sprintf("%.0f %%", 100*step.Busy),
-		humanize.Comma(int64(textTokens(j)/step.Seconds())))
-}
-
-// textTokens returns the mean number of tokens in a step, without padding.
-func textTokens(j setup) float64 {
-	const steps = 100
-	return float64(j.plan.Index().CountPadding(shard.Sampler(j.plan.Spec.SamplerConfig()), steps).Text) / steps
+		humanize.Comma(int64(j.tokens()/step.Seconds())))
 }
 
 // With XLA's compiler for an L4 and the real offloading code, this job copies 0.76 GB in a step, and 153 GB without gradient

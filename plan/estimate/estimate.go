@@ -22,7 +22,7 @@ type Estimate struct {
 	Memory   memory.Prediction // the memory of one machine
 	Step     steptime.Step
 	Steps    uint64
-	Tokens   int // tokens per step, including padding
+	Tokens   int // tokens per step, without padding
 
 	// BusyLanes is a number of lanes that fits into memory, and keeps the devices busy for 80 % of a step. It is 0 if
 	// the job needs no more lanes, or if none would do.

@@ -84,29 +84,28 @@ func (j setup) withCosts() (_ setup, err error) {
 // sampledLanes is about how many lanes an estimate draws.
 const sampledLanes = 1024
 
-// sample returns the padded length of each lane in the job's first steps.
-func (j setup) sample() (steps [][]int) {
+// sampler returns the job's sampler, and the number of steps that an estimate draws from it.
+func (j setup) sampler() (_ shard.Sampler, steps uint64) {
 	sampler := shard.Sampler(j.plan.Spec.SamplerConfig())
 	sampler.Lanes = j.memoryPlan.Lanes
 	sampler.Epochs = 0 // The data never runs out, so no lane is empty.
 
-	for step := range uint64(max(1, sampledLanes/sampler.Lanes)) {
+	return sampler, uint64(max(1, sampledLanes/sampler.Lanes))
+}
+
+// sample returns the padded length of each lane in the job's first steps.
+func (j setup) sample() (steps [][]int) {
+	sampler, count := j.sampler()
+	for step := range count {
 		steps = append(steps, j.plan.Index().LaneLengths(sampler, step))
 	}
 	return steps
 }
 
-// tokens returns the mean number of input tokens in a step, including padding.
+// tokens returns the mean number of input and target tokens in a step, without padding.
 func (j setup) tokens() float64 {
-	steps := j.sample()
-
-	total := 0
-	for _, lengths := range steps {
-		for _, length := range lengths {
-			total += j.memoryPlan.Passes().Rows * length
-		}
-	}
-	return float64(total) / float64(len(steps))
+	sampler, steps := j.sampler()
+	return float64(j.plan.Index().CountPadding(sampler, steps).Text) / float64(sampler.CountedSteps(steps))
 }
 
 func (j setup) step() steptime.Step {
