@@ -56,8 +56,15 @@ var tpu = accelerator{
 	evidence: "a TPU on the PCI bus, or TPU_NAME",
 	present:  hasTPU,
 	files:    []string{"pjrt_c_api_tpu_plugin.so", "libtpu.so"},
-	env:      []setting{{name: "LIBTPU_INIT_ARGS", value: ""}}, // the TPU compiler's flags
-	bundle:   xlaplugin.TPU,
+	env: []setting{
+		{name: "LIBTPU_INIT_ARGS", value: ""}, // the TPU compiler's flags
+		// Each host of a slice is a machine of its own. libtpu would otherwise wait for the slice's other hosts.
+		{name: "TPU_HOST_BOUNDS", value: "1,1,1"},
+		{name: "TPU_PROCESS_BOUNDS", value: "1,1,1"},
+		{name: "TPU_WORKER_HOSTNAMES", value: "localhost"},
+		{name: "TPU_WORKER_ID", value: "0"},
+	},
+	bundle: xlaplugin.TPU,
 }
 
 // check returns an error if the machine has an NVIDIA GPU on which the pinned plugin cannot run. The pinned plugin is

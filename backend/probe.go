@@ -266,5 +266,9 @@ func probeDevice(device *Backend, want []probeOutput) (worst float64, err error)
 	if err != nil {
 		return 0, err
 	}
+
+	if device.Kind() == TPU {
+		allowApproximations(runs[0])
+	}
 	return compareOutputs(runs, want)
 }

@@ -83,6 +83,34 @@ func TestProbeOutputsAreCompared(t *testing.T) {
 	}
 }
 
+func TestATPUMayApproximateFunctionsButNotMatmuls(t *testing.T) {
+	withError := func(isOff func(name string) bool) []probeOutput {
+		outputs := probeOutputs()
+		for i, output := range outputs {
+			outputs[i].values = []float32{1}
+			if isOff(output.name) {
+				outputs[i].values[0] += 5e-4
+			}
+		}
+		return outputs
+	}
+	want := withError(func(string) bool { return false })
+
+	healthy := withError(func(name string) bool { return name != bareProduct })
+	_, err := compareOutputs([][]probeOutput{healthy}, want)
+	wantError(t, err, "loss is off by 5e-04")
+
+	allowApproximations(healthy)
+	if _, err := compareOutputs([][]probeOutput{healthy}, want); err != nil {
+		t.Error(err)
+	}
+
+	rounding := withError(func(string) bool { return true })
+	allowApproximations(rounding)
+	_, err = compareOutputs([][]probeOutput{rounding}, want)
+	wantError(t, err, "the product of float32 is off by 5e-04")
+}
+
 func TestDevicesAreSeen(t *testing.T) {
 	for name, tt := range map[string]struct {
 		files     map[string]string

@@ -49,9 +49,25 @@ func probeOutputs() []probeOutput {
 		{name: "attention", tolerance: exact},
 		{name: "maxima", tolerance: exact},
 		{name: "the product of bfloat16", tolerance: 2e-2},
+		{name: bareProduct, tolerance: exact},
 		{name: "the gradient of the table", tolerance: exact},
 		{name: "the gradient of the queries", tolerance: exact},
 		{name: "the gradient of the layer", tolerance: exact},
+	}
+}
+
+// bareProduct names the output of a matmul alone, which shows TF32 on every kind of device.
+const bareProduct = "the product of float32"
+
+// allowApproximations raises the tolerance of the outputs that pass through exp, log or tanh. A TPU v4 or v5e computes these to within
+// about 3e-4 (docs/accuracy.md of JAX).
+func allowApproximations(outputs []probeOutput) {
+	const approximate = 2e-3
+
+	for i, output := range outputs {
+		if output.name != bareProduct {
+			outputs[i].tolerance = max(output.tolerance, approximate)
+		}
 	}
 }
 
@@ -71,7 +87,7 @@ func probeGraph(ids, table, q, w *Node) []*Node {
 	hits := OneHot(ids, probeVocab, dtypes.Float32)
 	loss := Neg(ReduceAllMean(ReduceSum(Mul(hits, logits), -1)))
 
-	outputs := []*Node{loss, attention, ReduceMax(h, 1), ConvertDType(half, dtypes.Float32)}
+	outputs := []*Node{loss, attention, ReduceMax(h, 1), ConvertDType(half, dtypes.Float32), Einsum("vd,dh->vh", table, w)}
 	return append(outputs, autodiff.Gradient(loss, table, q, w)...)
 }
 
@@ -156,7 +172,7 @@ func compareOutputs(runs [][]probeOutput, want []probeOutput) (worst float64, er
 				got.name, diff, got.tolerance)
 		}
 
-		// Leave the bfloat16 outputs out of worst. They are the only ones with a tolerance of 1e-3 or more.
+		// Leave the bfloat16 and the approximate outputs out of worst. Only they have a tolerance of 1e-3 or more.
 		if got.tolerance < 1e-3 {
 			worst = max(worst, diff)
 		}
