@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 
 	"carillon/backend"
 	"carillon/cluster/node"
@@ -18,7 +17,7 @@ import (
 	"carillon/job"
 )
 
-// runNode runs a node as a child process, and waits until it exits. The child gets SIGTERM when s.Leave ends, and is
+// runNode runs a node as a child process, and waits until it exits. The child is asked to leave when s.Leave ends, and is
 // killed when ctx ends.
 func (a *agent) runNode(ctx context.Context, s NodeStart) error {
 	spec, err := s.Job.DecodeSpec()
@@ -37,7 +36,7 @@ func (a *agent) runNode(ctx context.Context, s NodeStart) error {
 	}
 	s.Started()
 
-	stopLeave := context.AfterFunc(s.Leave, func() { p.Signal(syscall.SIGTERM) })
+	stopLeave := context.AfterFunc(s.Leave, func() { _ = p.WriteStdin(node.LeaveRequest) }) // This fails only if the node has ended.
 	defer stopLeave()
 	stopKill := context.AfterFunc(ctx, func() { _ = p.Kill() })
 	defer stopKill()

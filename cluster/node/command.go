@@ -67,8 +67,21 @@ func (cfg Config) Args(choice backend.Choice, certs pki.Files) []string {
 	return append(args, choice.Flags()...)
 }
 
+// LeaveRequest asks a node to leave, if its parent writes it to its standard input. A signal is not reliable, because a device's library
+// may install its own handler.
+const LeaveRequest = "leave\n"
+
+// leaveWriter calls a function for any input.
+type leaveWriter func()
+
+func (leave leaveWriter) Write(p []byte) (int, error) {
+	leave()
+	return len(p), nil
+}
+
 // Command runs a node with the given flags until the job has ended. It also returns when stdin closes, which means
-// that the parent process has died. When ctx ends, the node leaves the job gracefully. It logs to stderr.
+// that the parent process has died. When ctx ends, or at a LeaveRequest, the node leaves the job gracefully. It logs to
+// stderr.
 func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error {
 	cfg := Config{Log: slog.New(slog.NewTextHandler(stderr, nil))}
 	flags := flag.NewFlagSet("node", flag.ContinueOnError)
@@ -137,16 +150,18 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 		cfg.Backend.Prober = []string{exe, "probe"}
 	}
 
-	// The caller cancels ctx at the first signal, which makes the node leave. A second signal does not force an
-	// exit: a signal to all processes of a machine arrives twice, because the parent forwards it. To end the node
+	// The caller cancels ctx at the first signal, which makes the node leave. A second one does not force an exit. To end the node
 	// at once, the parent kills it.
+	ctx, askToLeave := context.WithCancel(ctx)
+	defer askToLeave()
+
 	leave := make(chan string, 1)
 	cfg.Leave = leave
-	stopNotifying := context.AfterFunc(ctx, func() { leave <- "signal" })
+	stopNotifying := context.AfterFunc(ctx, func() { leave <- "asked" })
 	defer stopNotifying()
 
 	// A leaving node keeps working, so it runs with a context that ends only when stdin closes.
-	runCtx, stop := subprocess.Context(context.WithoutCancel(ctx), stdin)
+	runCtx, stop := subprocess.Context(context.WithoutCancel(ctx), io.TeeReader(stdin, leaveWriter(askToLeave)))
 	defer stop()
 
 	if os.Getenv("GOGC") == "" {
