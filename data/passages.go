@@ -38,7 +38,9 @@ func isText(e entry) bool { return e.Type == schema.TypeText }
 
 // anchors returns the anchors that are recorded for the set's texts. Those of boilerplate are not.
 func (s exampleSet) anchors(ctx context.Context) (job.Sides, error) {
-	return scan(ctx, s.where(isText), "recording the split", nil, func(texts iter.Seq[schema.Example]) (sides job.Sides) {
+	originals := s.where(func(e entry) bool { return isText(e) && e.swapped == 0 })
+
+	return scan(ctx, originals, "recording the split", nil, func(texts iter.Seq[schema.Example]) (sides job.Sides) {
 		counts := map[uint64]int{}
 		for x := range texts {
 			side := &sides.Trained

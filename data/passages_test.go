@@ -2,6 +2,7 @@ package data
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -120,6 +121,21 @@ func TestAForkOnTheSameTextHasTheSameExamples(t *testing.T) {
 
 	if must(fork.Hashes(t.Context())).Examples != must(parent.Hashes(t.Context())).Examples {
 		t.Errorf("the fork has other examples: %+v", spec.Fork.SplitChanges)
+	}
+}
+
+func TestSwappedCopiesMakeNoTextBoilerplate(t *testing.T) {
+	text := textLines(0, 1000) + "the tenor\n" + textLines(1000, 2000) + "a tenor\n" + textLines(2000, 3000)
+	plain, _ := openText(t, text, nil)
+	swapped, _ := openText(t, text, nil)
+
+	err := swapped.report.Swapped.add(t.Context(), &swapped.examples, job.Data{Swap: "tenor, treble, bass, alto\n"})
+	if err != nil || swapped.Len() < plain.Len()+3 {
+		t.Fatalf("%d examples have become %d: %v", plain.Len(), swapped.Len(), err)
+	}
+
+	if got, want := must(swapped.examples.anchors(t.Context())), must(plain.examples.anchors(t.Context())); !reflect.DeepEqual(got, want) {
+		t.Errorf("there are %d trained anchors, and %d without copies", len(got.Trained), len(want.Trained))
 	}
 }
 
