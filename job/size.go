@@ -7,9 +7,14 @@ const MaxSpecBytes = 768 << 10
 
 // CheckSize returns an error if the spec is too large for the nodes.
 func (s Spec) CheckSize() error {
-	if size := len(Canonical(s)); size > MaxSpecBytes && !s.IsFitted() {
-		return fmt.Errorf("the job's settings take %d KiB, and the limit is %d KiB; the names of its %d classes take %d KiB: "+
-			"shorten those, or use numbers", size>>10, MaxSpecBytes>>10, len(s.Labels), len(Canonical(s.Labels))>>10)
+	size := len(s.Encode())
+	if size <= MaxSpecBytes || s.IsFitted() {
+		return nil
 	}
-	return nil
+
+	advice := "shorten its chat template, or its longest list"
+	if len(s.Labels) > 0 {
+		advice = fmt.Sprintf("give its %d classes shorter names, or numbers", len(s.Labels))
+	}
+	return fmt.Errorf("the job's settings take %d KiB, and the limit is %d KiB: %s", size>>10, MaxSpecBytes>>10, advice)
 }

@@ -20,8 +20,9 @@ func TestASpecHasRoomForManyClasses(t *testing.T) {
 		}
 	}
 
-	err := withClasses(50_000, "a usual name, %d").CheckSize()
-	if err == nil || !strings.Contains(err.Error(), "the limit is 768 KiB; the names of its 50000 classes") {
+	// The nodes get each of these signs as six bytes.
+	err := withClasses(24_000, "Home & Garden > Saws > %d").CheckSize()
+	if err == nil || !strings.Contains(err.Error(), "the limit is 768 KiB: give its 24000 classes shorter names") {
 		t.Errorf("got %v", err)
 	}
 }
