@@ -60,7 +60,7 @@ func probeOutputs() []probeOutput {
 const bareProduct = "the product of float32"
 
 // allowApproximations raises the tolerance of the outputs that pass through exp, log or tanh. A TPU v4 or v5e computes these to within
-// about 3e-4 (docs/accuracy.md of JAX).
+// about 3e-4, by JAX's table of accuracies.
 func allowApproximations(outputs []probeOutput) {
 	const approximate = 2e-3
 
