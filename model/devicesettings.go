@@ -41,19 +41,19 @@ func (s Settings) ForBackend(c backend.Choice, recorded *job.DeviceSettings) (_ 
 	s.DeviceDefaults = job.DeviceSettings{BF16: c.HasBF16() && !s.Mixed}
 	if s.GradientCheckpointing == nil && c.NominalMemory > 0 {
 		usable := int64(backend.UsableMemory(float64(c.NominalMemory)))
-		s.DeviceDefaults.GradientCheckpointingFrom, err = s.shortestOffloadedLength(c.Kind, offload.Budget(usable))
+		s.DeviceDefaults.GradientCheckpointingFrom, err = s.shortestOffloadedLength(c.Kind, usable)
 	}
 	return s, err
 }
 
-// shortestOffloadedLength returns the padded length from which a step on one device needs more than budget bytes, job.AllLengths if
-// every length does, or 0 if none does. With bf16, recomputing a layer's activations is faster than copying them to the host and
+// shortestOffloadedLength returns the padded length from which a step does not fit into one device, job.AllLengths if
+// no length fits, or 0 if all do. With bf16, recomputing a layer's activations is faster than copying them to the host and
 // back. In float32 it can be a little slower, but the host then needs no memory for them.
-func (s Settings) shortestOffloadedLength(kind string, budget int64) (shortest int, _ error) {
+func (s Settings) shortestOffloadedLength(kind string, deviceMemory int64) (shortest int, _ error) {
 	_, err := inspectWith(s, kind, func(session *Session) error {
 		for _, length := range slices.Backward(slices.Sorted(slices.Values(s.Passes().Lengths))) {
 			m, err := session.memoryAt(s, length)
-			if err != nil || m.StepPeak(s, s.Lanes, budget).Total() <= budget {
+			if err != nil || m.StepPeakOn(s, s.Lanes, deviceMemory, 0).Total() <= offload.Budget(deviceMemory) {
 				return err
 			}
 			shortest = length

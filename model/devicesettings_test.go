@@ -20,7 +20,7 @@ func TestUnsetKeysFollowTheKindOfDevice(t *testing.T) {
 	short.LengthBuckets = []int{4}
 	m, err := MemoryOn(backend.CUDA, short)
 	check(t, err)
-	small := 3 * m.StepPeak(short, short.Lanes, Unlimited).Total()
+	small := 3 * m.StepPeak(short, short.Lanes, false).Total()
 
 	gpu := func(name string, bytes int64) backend.Choice {
 		return backend.Choice{Kind: backend.CUDA, Device: name, NominalMemory: bytes, Memory: 1} // Nothing is free.

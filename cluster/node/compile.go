@@ -123,7 +123,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 	}
 
 	setState("compiling")
-	set, err := devices.NewSet(all, devices.Options{Settings: settings, AllowPrograms: c.AllowPrograms, Log: c.log})
+	set, err := devices.NewSet(all, devices.Options{Settings: settings, Memory: memory, AllowPrograms: c.AllowPrograms, Log: c.log})
 	if err != nil {
 		return nil, err
 	}

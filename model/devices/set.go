@@ -3,7 +3,6 @@
 package devices
 
 import (
-	"cmp"
 	"log/slog"
 	"runtime/debug"
 	"sync"
@@ -24,6 +23,9 @@ type Options struct {
 	Settings      model.Settings // the job's settings, with BaseModel set to a directory on this machine
 	AllowPrograms bool           // whether graders may execute programs that the job's submitter supplies
 	Log           *slog.Logger
+
+	// Memory predicts the memory of a lane. It is called only for a GPU or TPU.
+	Memory func() (model.Memory, error)
 }
 
 // Set holds the devices of a node.
@@ -82,37 +84,30 @@ func NewSet(sessions []*model.Session, o Options) (*Set, error) {
 		s.Model.BatchLoss = &engine.BatchLoss{Width: first.Outputs(), Compute: s.objective.BatchLoss}
 	}
 
-	onDevice := first.Backend().Offload()
-	overlaps := first.Backend().Threads() > 1 || task.Groups().InBatch
-	mayRunAhead := onDevice != nil && (s.Model.Buckets.Count() > 1 || task.Groups().InBatch)
-	if !overlaps && !mayRunAhead {
-		return s, nil
-	}
-
-	memory, err := first.GradientMemory(o.Settings)
-	if err != nil {
-		return nil, err
-	}
-
-	if overlaps {
+	if first.Backend().Threads() > 1 || task.Groups().InBatch {
+		memory, err := first.GradientMemory(o.Settings)
+		if err != nil {
+			return nil, err
+		}
 		s.activations = memory.Activations
 	}
-	if mayRunAhead {
-		s.Model.RunsAhead = s.runAheadRule(memory, o)
+
+	lanesPause := s.Model.Buckets.Count() > 1 || task.Groups().InBatch
+	if lanesPause && backend.IsDevice(first.Backend().Kind()) {
+		memory, err := o.Memory()
+		if err != nil {
+			return nil, err
+		}
+		s.Model.RunsAhead = s.runAheadRule(memory, first.Backend().Choice().Memory, o)
 	}
 	return s, nil
 }
 
-// runAheadRule returns engine.Model.RunsAhead for devices with their own memory. It logs each change of its answer.
-func (s *Set) runAheadRule(memory model.Memory, o Options) func(lanes int) bool {
-	limit := int64(model.Unlimited)
-	for _, d := range s.devices {
-		limit = min(limit, cmp.Or(d.session.Backend().Offload().Limit(), model.Unlimited))
-	}
-
+// runAheadRule returns engine.Model.RunsAhead for devices with the given bytes of memory. It logs each change of its answer.
+func (s *Set) runAheadRule(memory model.Memory, deviceMemory int64, o Options) func(lanes int) bool {
 	before := false
 	return func(lanes int) bool {
-		runsAhead := memory.StepPeak(o.Settings, lanes, limit-s.stateBytes.Load()).RunsAhead
+		runsAhead := memory.RunsAhead(o.Settings, lanes, deviceMemory, s.stateBytes.Load())
 
 		switch {
 		case runsAhead && !before:

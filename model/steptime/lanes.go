@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"carillon/engine"
-	"carillon/model"
 	"carillon/model/cost"
 	"carillon/train/roster"
 )
@@ -48,11 +47,11 @@ func (r rates) place(j Job, lanes []lane) (devices [][]lane) {
 
 // runsAhead reports whether the lanes of a device run ahead, if it has the given number.
 func (r rates) runsAhead(j Job, lanes int) bool {
-	room := model.Room(j.DeviceMemory)
+	var stateBytes int64
 	if j.stateOnDevices {
-		room -= j.stateMemory(r.devices).BesideLanes()
+		stateBytes = j.stateMemory(r.devices).BesideLanes()
 	}
-	return j.Memory.StepPeak(j.Settings, lanes, room).RunsAhead
+	return j.Memory.RunsAhead(j.Settings, lanes, j.DeviceMemory, stateBytes)
 }
 
 // overlapping returns the part of a device's buckets that overlaps with the update and the all-reduce. If its lanes run ahead, that

@@ -5,7 +5,6 @@ import (
 
 	"carillon/backend/offload"
 	"carillon/engine"
-	"carillon/model"
 	"carillon/model/cost"
 )
 
@@ -29,17 +28,16 @@ func (r rates) offloading(j Job, lanes []lane) (o offloading) {
 
 	// Lanes that pause share the device with each other's activations.
 	atOnce := 1
-	roomToPause := int64(0)
-	if j.Memory.LaneResidency(j.Settings) == engine.KeepsActivations && !r.runsAhead(j, len(lanes)) {
+	runsAhead := r.runsAhead(j, len(lanes))
+	if j.Memory.LaneResidency(j.Settings) == engine.KeepsActivations && !runsAhead {
 		atOnce = len(lanes)
-		roomToPause = model.Unlimited
 	}
 
 	begun := 0
 	evicted := 0.0 // bytes of the gradients of finished lanes that have left the device
 	for open := range slices.Chunk(lanes, atOnce) {
 		begun += len(open)
-		held := j.Memory.StepPeak(j.Settings, begun, roomToPause)
+		held := j.Memory.StepPeak(j.Settings, begun, runsAhead)
 
 		// The activations are those of the lanes' own lengths, whereas StepPeak assumes the longest rows.
 		saved := float64(held.Gradients)

@@ -54,7 +54,7 @@ func PlaceState(j Job, m Machines, lanes int, spread Spread) Placement {
 	j.spread = spread
 
 	state := j.stateMemory(m.Devices)
-	peak := j.Memory.StepPeak(j.Settings, ceilDiv(lanes, m.Devices), model.Room(j.DeviceMemory)-state.BesideLanes())
+	peak := j.Memory.StepPeakOn(j.Settings, ceilDiv(lanes, m.Devices), j.DeviceMemory, state.BesideLanes())
 	weights := peak.Weights - j.spread.Saved
 	needed := weights + state.State + max(peak.Gradients+peak.Activations+state.Reduce, state.Update)
 
@@ -118,7 +118,7 @@ func PossibleSpread(memory model.Memory, s model.Settings, deviceMemory int64, d
 	}
 
 	budget := offload.Budget(deviceMemory)
-	needed := memory.StepPeak(s, ceilDiv(lanes, devices), budget).Total()
+	needed := memory.StepPeakOn(s, ceilDiv(lanes, devices), deviceMemory, 0).Total()
 	if needed <= budget {
 		return Spread{}
 	}

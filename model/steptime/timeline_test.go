@@ -190,7 +190,7 @@ func TestEachLaneTakesThePredictedMemory_XLA(t *testing.T) {
 
 				memory, err := model.MemoryOn(backend.FakeGPU, settings)
 				check(t, err)
-				return run(t, spec, s).peak, memory.StepPeak(settings, lanes, model.Room(s.memory)).Total()
+				return run(t, spec, s).peak, memory.StepPeakOn(settings, lanes, s.memory, 0).Total()
 			}
 
 			realOfFew, predictedOfFew := memoryWith(4)
@@ -484,7 +484,8 @@ func newNode(t *testing.T, process *nettest.Process, host *backend.Backend, spec
 	}
 	session := sessions[0]
 
-	set, err := devices.NewSet(sessions, devices.Options{Settings: settings, Log: log})
+	memory := func() (model.Memory, error) { return model.MemoryOn(backend.FakeGPU, settings) }
+	set, err := devices.NewSet(sessions, devices.Options{Settings: settings, Memory: memory, Log: log})
 	check(t, err)
 	_, err = set.Fingerprint(devices.TestBatch{Rows: spec.MicroBatchSize, Lengths: spec.LengthBuckets}, quantizerOf(t, spec), "")
 	check(t, err)

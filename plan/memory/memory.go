@@ -138,7 +138,7 @@ func (j Plan) nodeMemory(nodes int) Node {
 
 // stepPeak returns what a device holds for the given number of lanes.
 func (j Plan) stepPeak(lanes int) model.StepMemory {
-	return j.Base.Memory.StepPeak(j.Settings, lanes, model.Room(j.DeviceMemory)-j.StateOnDevice)
+	return j.Base.Memory.StepPeakOn(j.Settings, lanes, j.DeviceMemory, j.StateOnDevice)
 }
 
 // frozenItem returns the memory of the frozen weights on a node with the given number of lanes. If they are spread over its devices,
