@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -238,25 +239,37 @@ func TestFamiliesInLowerPrecision(t *testing.T) {
 	for _, name := range familyModels(t) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			gradient := func(bf16 bool) (all []float64) {
-				c := openSmooth(t, backendtest.FakeGPUOnGo(t, 0), name)
+			run := func(c familyCase, bf16 bool) (all []float64, loss float32) {
 				adapter := lora(name, "lora", c.targets())
 				adapter.spec.BF16 = new(bf16)
 				f := c.fixture(t, "lora")
 				s := adapter.start(t, c.Model, f)
 
 				grad := make([]float32, s.Size())
-				_, err := s.Gradient(f.batch(), rng.Key{}, grad)
+				loss, err := s.Gradient(f.batch(), rng.Key{}, grad)
 				check(t, err)
 
 				for _, x := range grad {
 					all = append(all, float64(x))
 				}
+				return all, loss
+			}
+			gradient := func(bf16 bool) []float64 {
+				all, _ := run(openSmooth(t, backendtest.FakeGPUOnGo(t, 0), name), bf16)
 				return all
 			}
 
 			if r := stat.Correlation(gradient(true), gradient(false), nil); !(0.95 < r && r < 1) {
 				t.Errorf("correlation %.4f with bf16, want above 0.95, and below 1 because of rounding", r)
+			}
+
+			// The loss is smooth, so it is compared with the model's own configuration.
+			loss := func(bf16 bool) float64 {
+				_, loss := run(openFamily(t, backendtest.FakeGPUOnGo(t, 0), name, "config.json"), bf16)
+				return float64(loss)
+			}
+			if half, full := loss(true), loss(false); !(math.Abs(half-full) <= 0.02*math.Abs(full)) {
+				t.Errorf("the loss is %v with bf16, want %v within 2 %%", half, full)
 			}
 
 			for _, bits := range []int{8, 4} {
