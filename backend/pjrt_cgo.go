@@ -96,6 +96,7 @@ const (
 // plugin is an open library with PJRT's API.
 type plugin struct {
 	api             *C.api
+	name            string       // under which go-xla knows it
 	registerKernels func() error // registers the functions of package kernels with XLA; only the first call has an effect
 }
 
@@ -130,12 +131,19 @@ func openPlugin(path string, forDevice bool) (*plugin, error) {
 		execute = loadedExecute
 	}
 	hooked := C.changed(api, clientCreate, clientCompile, loadedDestroy, execute)
-	if err := pjrt.RegisterPreloadedPlugin(path, uintptr(unsafe.Pointer(hooked))); err != nil {
+
+	// go-xla guesses the kind of device from the name. It must not see the CPU's path, which may be under /home/nvidia.
+	registered := path
+	if !forDevice {
+		registered = fmt.Sprint("/cpu/", len(plugins))
+	}
+	if err := pjrt.RegisterPreloadedPlugin(registered, uintptr(unsafe.Pointer(hooked))); err != nil {
 		return nil, err
 	}
 
 	plugins[path] = &plugin{
 		api:             api,
+		name:            registered,
 		registerKernels: sync.OnceValue(func() error { return kernels.Register(unsafe.Pointer(api)) }),
 	}
 	return plugins[path], nil

@@ -3,7 +3,11 @@
 package backend_test
 
 import (
+	"maps"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/gomlx/compute"
@@ -105,4 +109,24 @@ func run(t *testing.T, be *backend.Backend, g *Graph) []float32 {
 		t.Fatal(err)
 	}
 	return x
+}
+
+// go-xla takes a plugin whose name contains "nvidia" or "cuda" for a GPU's.
+func TestTheCPUIsNoGPUWhereverItsPluginIs_XLA(t *testing.T) {
+	want := backendtest.XLA(t).Compute().Capabilities().Operations
+
+	cache := filepath.Join(t.TempDir(), "nvidia")
+	if err := os.Symlink(cacheWithoutCUDA(t), cache); err != nil {
+		t.Fatal(err)
+	}
+
+	be, err := backend.Open(t.Context(), backend.Options{Name: backend.CPU, CacheDir: cache, Offline: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer be.Close()
+
+	if !strings.Contains(be.Why(), cache) || !maps.Equal(be.Compute().Capabilities().Operations, want) {
+		t.Errorf("%s has other operations than the usual plugin", be.Why())
+	}
 }

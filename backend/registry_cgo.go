@@ -79,10 +79,10 @@ func (c *client) open(path, goXLAOptions string, options pjrt.NamedValuesMap) (*
 		}
 	}
 
-	// go-xla calls back into registry.create, which finds c in the field opening. The path is absolute, which keeps
+	// go-xla calls back into registry.create, which finds c in the field opening. The name is an absolute path, which keeps
 	// go-xla from looking for other plugins.
 	processRegistry.opening = c
-	be, err := xla.NewWithOptions(path+goXLAOptions, options)
+	be, err := xla.NewWithOptions(p.name+goXLAOptions, options)
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", path, err)
 	}
