@@ -57,9 +57,9 @@ func ExportDir(spec job.Spec) string {
 	return "adapter"
 }
 
-// Outputs returns the names that a job writes anew in its directory, after DataFile. It leaves out the result and the report.
+// Outputs returns the names that every job writes anew in its directory, after DataFile. It leaves out the result and the report.
 func Outputs(id job.ID) []string {
-	return []string{RecipeFile(id), MetricsFile, EventsFile, TimelineFile, PredictionsFile, SplitFile, LedgerDir}
+	return []string{RecipeFile(id), MetricsFile, EventsFile, TimelineFile, SplitFile, LedgerDir}
 }
 
 // StoreOf returns where a local job keeps its checkpoints: the recipe's store, or else a subdirectory of the run.

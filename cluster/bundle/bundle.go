@@ -149,11 +149,35 @@ func replacePrivateDir(path string, fill func(tmp string) error) error {
 		if err := os.Chmod(tmp, 0o700); err != nil {
 			return err
 		}
+		if err := copyTrust(path, tmp); err != nil {
+			return err
+		}
 		if err := fill(tmp); err != nil {
 			return err
 		}
 		return checkKeepsAll(path, tmp)
 	})
+}
+
+// copyTrust copies the CAs of the bundle old to its replacement. While the CA is rotated there are two, and a renewal keeps both.
+func copyTrust(old, replacement string) error {
+	for _, dir := range []string{".", string(pki.Coordinator)} {
+		text, err := os.ReadFile(filepath.Join(old, dir, pki.CAFile))
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+
+		if err := os.MkdirAll(filepath.Join(replacement, dir), 0o700); err != nil {
+			return err
+		}
+		if err := os.WriteFile(filepath.Join(replacement, dir, pki.CAFile), text, 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkKeepsAll returns an error if the bundle old, which need not exist, has a file that its replacement lacks. Such a file is not
@@ -168,7 +192,7 @@ func checkKeepsAll(old, replacement string) error {
 			return err
 		}
 		if _, err := os.Lstat(filepath.Join(replacement, name)); err != nil {
-			return fmt.Errorf("%s is not part of the new bundle; move it away", filepath.Join(old, name))
+			return fmt.Errorf("%s is not part of the new bundle; move it away, and repeat the command", filepath.Join(old, name))
 		}
 		return nil
 	})

@@ -65,6 +65,18 @@ func Write(out string, kind Kind, fill func(dir string) error) error {
 	})
 }
 
+// Remove removes the export in out, if there is one. Like Write, it refuses if that would lose a file of the user's.
+func Remove(out string, kind Kind) error {
+	files, err := list(out)
+	if err != nil {
+		return err
+	}
+	if err := checkReplaceable(out, kind, files); err != nil {
+		return err
+	}
+	return os.RemoveAll(out)
+}
+
 // listing has everything in a directory and below it, except directories, by its path with slashes.
 type listing map[string]fs.FileInfo
 

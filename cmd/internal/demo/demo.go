@@ -15,6 +15,7 @@ import (
 
 	"carillon"
 	"carillon/backend"
+	"carillon/internal/exportdir"
 	"carillon/internal/shell"
 	"carillon/job"
 	"carillon/metrics"
@@ -198,7 +199,11 @@ func (d *demo) trainWithFailures(ctx context.Context, p *carillon.Plan) (*carill
 
 // remove removes the files of an earlier demo's run, and keeps what else is in its directory, such as exports.
 func remove(r *run.Run, spec job.Spec) error {
-	own := []string{run.ExportDir(spec), run.StoreDir, run.LogDir, run.DataFile, run.RecordFile}
+	if err := exportdir.Remove(r.Path(run.ExportDir(spec)), exportdir.Adapter); err != nil {
+		return err
+	}
+
+	own := []string{run.StoreDir, run.LogDir, run.DataFile, run.RecordFile}
 	for _, name := range slices.Concat(run.Outputs(r.Job), report.Files(), own) {
 		if err := os.RemoveAll(r.Path(name)); err != nil {
 			return err

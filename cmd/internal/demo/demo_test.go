@@ -1,11 +1,14 @@
 package demo
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"carillon"
+	"carillon/internal/exportdir"
 	"carillon/job"
 	"carillon/run"
 )
@@ -36,20 +39,30 @@ func TestTheDemoKeepsADirectoryThatIsNotItsRun(t *testing.T) {
 func TestTheDemoKeepsWhatWasAddedToItsRun(t *testing.T) {
 	r := &run.Run{Dir: t.TempDir()}
 	r.Job = "demo"
+	spec := job.Spec{Tuning: job.Tuning{Method: "lora"}}
 
-	for _, name := range []string{"run.json", "demo.yaml", "adapter/weights", "store/HEAD", "gguf/model.gguf"} {
-		if err := os.MkdirAll(filepath.Dir(r.Path(name)), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(r.Path(name), nil, 0o644); err != nil {
-			t.Fatal(err)
+	write := func(names ...string) {
+		for _, name := range names {
+			if err := errors.Join(os.MkdirAll(filepath.Dir(r.Path(name)), 0o755), os.WriteFile(r.Path(name), nil, 0o644)); err != nil {
+				t.Fatal(err)
+			}
 		}
 	}
 
-	if err := remove(r, job.Spec{Tuning: job.Tuning{Method: "lora"}}); err != nil {
+	write("run.json", "demo.yaml", "adapter/"+string(exportdir.Adapter), "store/HEAD", "gguf/model.gguf", "predictions.csv")
+	if err := exportdir.Record(r.Path("adapter")); err != nil {
 		t.Fatal(err)
 	}
-	if left, _ := os.ReadDir(r.Dir); len(left) != 1 || left[0].Name() != "gguf" {
-		t.Errorf("%v is left, want gguf", left)
+
+	write("adapter/mine.gguf")
+	if err := remove(r, spec); err == nil || !strings.Contains(err.Error(), "mine.gguf") {
+		t.Errorf("with a file in the adapter's directory: %v", err)
+	}
+
+	if err := errors.Join(os.Remove(r.Path("adapter/mine.gguf")), remove(r, spec)); err != nil {
+		t.Fatal(err)
+	}
+	if left, _ := os.ReadDir(r.Dir); len(left) != 2 || left[0].Name() != "gguf" || left[1].Name() != "predictions.csv" {
+		t.Errorf("%v is left, want gguf and predictions.csv", left)
 	}
 }
