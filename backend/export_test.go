@@ -3,6 +3,8 @@ package backend
 import (
 	"context"
 	"io"
+	"testing"
+	"time"
 
 	"github.com/gomlx/compute"
 )
@@ -22,6 +24,13 @@ func ProbeWrong(ctx context.Context, args []string, stdin io.Reader, stdout, std
 		}
 		return outputs, err
 	})
+}
+
+// AcceptSlowDevices lets MeasureSpeed measure an emulated GPU, until the test ends.
+func AcceptSlowDevices(t *testing.T) {
+	before := fastEnough
+	fastEnough = time.Hour
+	t.Cleanup(func() { fastEnough = before })
 }
 
 // AddUnknownFlag adds a flag for GPUs that XLA does not know.

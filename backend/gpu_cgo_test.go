@@ -3,6 +3,7 @@
 package backend_test
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"slices"
@@ -24,10 +25,11 @@ import (
 type bareGPU struct {
 	compute.Backend
 	offload.Allocator
+	plugin string // the path of its library
 }
 
-// openBareGPU opens a GPU, which must be the first in this process.
-func openBareGPU(t *testing.T, pool int64) bareGPU {
+// openGPUs opens the GPUs, each with a preallocated pool.
+func openGPUs(t *testing.T, pool int64) *backend.Backend {
 	t.Helper()
 	if os.Getenv(backendtest.DeviceEnv) != backend.CUDA {
 		t.Skip("it needs XLA's allocator for GPUs (make e2e SUITE=gpu)")
@@ -40,12 +42,19 @@ func openBareGPU(t *testing.T, pool int64) bareGPU {
 	}
 	t.Cleanup(be.Close)
 	t.Log("backend", be.Why())
+	return be
+}
+
+// openBareGPU opens a GPU, which must be the first in this process.
+func openBareGPU(t *testing.T, pool int64) bareGPU {
+	t.Helper()
+	be := openGPUs(t, pool)
 
 	allocators := backend.Allocators()
 	if len(allocators) != 1 {
 		t.Fatalf("the process has %d GPUs; run this test alone, on one GPU", len(allocators))
 	}
-	return bareGPU{Backend: be.Offload().Backend, Allocator: allocators[0]}
+	return bareGPU{Backend: be.Offload().Backend, Allocator: allocators[0], plugin: strings.TrimPrefix(be.Choice().Name, backend.CUDA+":")}
 }
 
 // allocate returns a new buffer, and the bytes that the allocator has spent on it.
@@ -120,10 +129,33 @@ func TestTheAllocatorPlacesBuffersAsOffloadExpects(t *testing.T) {
 
 // Flags that the plugin does not seem to know are left out, so XLA would not report one that it has renamed.
 func TestThePinnedPluginGetsEveryFlag(t *testing.T) {
-	openBareGPU(t, 16<<20)
+	g := openBareGPU(t, 16<<20)
 
 	if got, want := os.Getenv("XLA_FLAGS"), backend.CUDAFlags(); !strings.HasPrefix(got, want+" ") {
 		t.Errorf("XLA_FLAGS is %q, want that it begins with %q", got, want)
+	}
+
+	const pinnedLimit = "XLA_PJRT_GPU_HOST_MEMORY_LIMIT_GB"
+	library, err := os.ReadFile(g.plugin)
+	if err != nil || os.Getenv(pinnedLimit) != "8" || !bytes.Contains(library, []byte(pinnedLimit+"\x00")) {
+		t.Errorf("%s is %q; want 8, and that the plugin has this name (%v)", pinnedLimit, os.Getenv(pinnedLimit), err)
+	}
+}
+
+// A node that cannot measure its GPUs only warns, so no job would show that a kernel or a copy fails.
+func TestGPUsAreMeasured(t *testing.T) {
+	be := openGPUs(t, 16<<20)
+	backend.AcceptSlowDevices(t)
+
+	s, err := backend.MeasureSpeed(be.Devices())
+	if err != nil || min(s.BF16, s.Float32, s.Float64, s.Bandwidth, s.Copy) <= 0 || (s.Peer > 0) != (len(be.Devices()) > 1) {
+		t.Errorf("%d devices have %+v, %v; want every rate", len(be.Devices()), s, err)
+	}
+
+	for i, allocator := range backend.Allocators() {
+		if used := allocator.Stats().InUse; used != 0 {
+			t.Errorf("%d bytes are left on device %d", used, i)
+		}
 	}
 }
 

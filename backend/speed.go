@@ -153,11 +153,12 @@ func (m *meter) timeKernel(name string, dtype dtypes.DType, side int, f func(*gr
 	return took, errors.Join(err, x.Finalize())
 }
 
+// fastEnough is the time that a small program may take. Tests change it.
+var fastEnough = 20 * time.Millisecond
+
 // checkIsFast returns an error if small matrices already take long, so that the largest could take minutes. A GPU needs a few
 // milliseconds for them at most, unless it is busy with another process, or emulated.
 func (m *meter) checkIsFast(side int) error {
-	const limit = 20 * time.Millisecond
-
 	for _, k := range []struct {
 		name string
 		side int
@@ -170,8 +171,8 @@ func (m *meter) checkIsFast(side int) error {
 		if err != nil {
 			return err
 		}
-		if took > limit {
-			return fmt.Errorf("a small program takes %v; expected less than %v", took, limit)
+		if took > fastEnough {
+			return fmt.Errorf("a small program takes %v; expected less than %v", took, fastEnough)
 		}
 	}
 	return nil

@@ -87,7 +87,7 @@ var sets = map[string][]string{
 	"real": {
 		"llama1b lora 1x2048 bf16 flash",
 		"llama8b lora 1x2048 bf16 flash",
-		"llama8b lora 1x4096 bf16 rank32",
+		"llama8b lora 1x4096 bf16 rank32 128lanes",
 		"llama8b lora 1x4096 bf16 rank32 flash",
 		"llama1b lora 1x2048 bf16",
 		"llama1b full 1x2048 bf16 flash 8lanes",
@@ -125,6 +125,7 @@ var options = map[string][]string{
 	"classes":       {"task_type=seq_cls", "labels=[no, yes]"},
 	"q32":           {"compression=q32"},
 	"rank32":        {"lora.r=32"},
+	"128lanes":      {"lanes=128"},
 	"8lanes":        {"lanes=8"},
 	"8gpus":         {},
 	"eval":          {},

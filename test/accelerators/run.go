@@ -40,6 +40,8 @@ type result struct {
 
 // run holds the state of one case while it runs on the fake device.
 type run struct {
+	deviceMemory int64 // set only if the lanes run ahead, which the prediction then concludes from it
+
 	spec    job.Spec
 	device  *absent
 	backend *backend.Backend
@@ -109,6 +111,10 @@ func (r *run) load(t *target, words []string) (err error) {
 	}
 	if err := os.WriteFile(filepath.Join(r.spec.BaseModel, "config.json"), []byte(configs[words[0]]), 0o644); err != nil {
 		return err
+	}
+
+	if slices.Contains(words, "128lanes") {
+		r.deviceMemory = int64(backend.UsableMemory(t.device.Memory))
 	}
 
 	options := model.SettingsOf(r.spec).Options()
@@ -186,6 +192,7 @@ func (r *run) measureStep() (res result, err error) {
 	}
 	plan := memory.NewPlan(r.spec, facts)
 	plan.Kind = r.backend.Kind()
+	plan.DeviceMemory = r.deviceMemory
 	plan, err = plan.OnBackend()
 	if err != nil {
 		return res, err
@@ -215,6 +222,10 @@ func (r *run) step() error {
 }
 
 func (r *run) gradient() (err error) {
+	if r.deviceMemory > 0 {
+		return r.runAhead()
+	}
+
 	lanes := make([]*model.Backward, r.spec.Lanes)
 	for i := range lanes {
 		if lanes[i], err = r.session.Start(r.input(), rng.Key{1, 2}); err != nil {
@@ -261,14 +272,49 @@ func (r *run) bucket(lanes []*model.Backward, bucket int, finishPrevious func() 
 	if r.isSharded() {
 		return r.machine.reduce(bucket, kept)
 	}
+	return nothing, r.sum(bucket, kept)
+}
 
-	q, err := allreduce.NewQuantizer(allreduce.Codec(r.spec.Compression), len(lanes))
+// sum quantizes and adds the lanes' gradients of a bucket, and frees them.
+func (r *run) sum(bucket int, kept []*devicequant.Lane) error {
+	q, err := allreduce.NewQuantizer(allreduce.Codec(r.spec.Compression), len(kept))
 	if err != nil {
-		return nil, err
+		return err
 	}
 
 	size := r.session.Buckets().Size(bucket)
-	return nothing, devicequant.SumLanes(q, make([]int32, size), make([]byte, allreduce.Blocks(size)), kept, make([]rng.Key, len(lanes)))
+	return devicequant.SumLanes(q, make([]int32, size), make([]byte, allreduce.Blocks(size)), kept, make([]rng.Key, len(kept)))
+}
+
+// runAhead is gradient for lanes that run one at a time, and keep only their gradients.
+func (r *run) runAhead() error {
+	kept := make([][]*devicequant.Lane, r.session.Buckets().Count())
+
+	for range r.spec.Lanes {
+		lane, err := r.session.Start(r.input(), rng.Key{1, 2})
+		if err != nil {
+			return err
+		}
+
+		for bucket := range slices.Backward(kept) {
+			gradient, _, err := lane.Keep()
+			if err != nil {
+				return errors.Join(err, lane.Close())
+			}
+			kept[bucket] = append(kept[bucket], gradient)
+		}
+
+		if err := lane.Close(); err != nil {
+			return err
+		}
+	}
+
+	for bucket := range slices.Backward(kept) {
+		if err := r.sum(bucket, kept[bucket]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // input returns a batch in which every token has a loss.

@@ -59,8 +59,8 @@ func (t *target) open(ctx context.Context, out string) error {
 		}
 	}
 
-	// A saved program is valid only for the same flags and the same description of the device.
-	settings := sha256.Sum256(fmt.Append(nil, os.Getenv("XLA_FLAGS"), t.options))
+	// A saved program is valid only for the same flags, and the same description of the device and its driver.
+	settings := sha256.Sum256(fmt.Append(nil, os.Getenv("XLA_FLAGS"), t.options, driverSource))
 	t.dir = filepath.Join(out, fmt.Sprintf("%s-%s-%.4x", t.name, t.bundle.Name(), settings))
 	t.programs = map[string]*program{}
 	if err := os.MkdirAll(t.dir, 0o755); err != nil {

@@ -75,7 +75,6 @@ func TestNoMatmulBecomesATritonFusion(t *testing.T) {
 	}
 
 	t.Run("the dumps would show them", func(t *testing.T) {
-		notInShort(t)
 		if programsWithTriton("--xla_gpu_enable_triton_gemm=true") == 0 {
 			t.Error("XLA has renamed its Triton fusions, or the passes that form them")
 		}

@@ -161,4 +161,6 @@ func TestWhatIsAssumedOfThePlugin(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) { newMachine(t, "l4").runTest(binary, name) })
 	}
+
+	t.Run("the measurement", func(t *testing.T) { newMachine(t, "l4,l4").runTest(binary, "TestGPUsAreMeasured") })
 }

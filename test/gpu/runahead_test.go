@@ -30,16 +30,21 @@ func checkRanAhead(t *testing.T, got, want outcome) {
 }
 
 func TestMoreLanesThanFitHaveOneHash(t *testing.T) {
-	notInShort(t)
 	begin(t)
+	needBF16(t)
 
 	// Four lanes need more than this pool. It is below the prediction, which has a margin for cuBLAS, so it needs --force.
 	const pool = 16 << 20
-	j := manyLanes(t, tasks.CausalLM, "bf16=false", "length_buckets=64", "max_steps=4")
+	config := tiny("llama", oneKeyHead, `"intermediate_size": 1030, "num_hidden_layers": 8`)
+	j := newJob(t, config, tasks.CausalLM, "lanes=12", "lora.r=2", "gradient_checkpointing=false", "length_buckets=64", "max_steps=4")
 	want := newMachine(t, "l4").withSmallBuckets().train(j)
 
 	for _, gpus := range []string{"l4", "l4,l4", "l4,l4,l4"} {
 		t.Run(gpus, func(t *testing.T) {
+			if gpus != "l4,l4" {
+				notInShort(t)
+			}
+
 			m := newMachine(t, gpus, fmt.Sprint(backend.MemoryEnv, "=", pool)).withSmallBuckets()
 
 			got := m.train(j.with("offload_optimizer=false"), "--force")
@@ -49,6 +54,8 @@ func TestMoreLanesThanFitHaveOneHash(t *testing.T) {
 	}
 
 	t.Run("the state on the host, with a kill and a join", func(t *testing.T) {
+		notInShort(t)
+
 		ofThreeNodes := fmt.Sprint(backend.MemoryEnv, "=", 3*pool+2*nvidia.ProcessBytes)
 		m := newMachine(t, "l4", ofThreeNodes).withSmallBuckets()
 

@@ -18,7 +18,7 @@ Operation decodeArithmetic(Statement &statement) {
 // decodeOrdering handles the instructions that order accesses to memory, or kernels. They have nothing to do, because each
 // access and each kernel has ended before the next begins.
 Operation decodeOrdering(Statement &statement) {
-  statement.allow({"sc", "acq_rel", "cta", "gl", "gpu", "sys", "wait", "launch_dependents"});
+  statement.allow({"sc", "acq_rel", "cta", "gl", "gpu", "sys"});
   return [](Warp &) {};
 }
 
@@ -50,7 +50,7 @@ constexpr Family kFamilies[] = {
     {"ldmatrix stmatrix", decodeMatrixTransfer},
     {"atom red", decodeAtomic},
     {"redux vote", decodeRedux},
-    {"fence membar griddepcontrol", decodeOrdering},
+    {"fence membar", decodeOrdering},
     {"trap", decodeTrap},
 };
 
