@@ -176,7 +176,7 @@ func (j setup) failureWarning() string {
 	step := j.step()
 	predicted := j.memoryIn(step)
 	return fmt.Sprintf("%s, the job no longer fits into the devices: a host then needs up to %s instead of %s, and a step takes %s "+
-		"instead of %s; use a smaller batch_size, or more machines",
+		"instead of %s; use a smaller batch_size, fewer and larger lanes, or more machines",
 		predicted.IfNodesFail(), humanize.Bytes(uint64(predicted.Lost.Host())), humanize.Bytes(uint64(predicted.Node.Host())),
 		seconds(remaining.step().Seconds()), seconds(step.Seconds()))
 }
@@ -220,7 +220,7 @@ func (j setup) idleWarning() string {
 	devices := j.Count * j.Devices
 	remedy := cmp.Or(betterMachines[step.Limit()], j.fewerDevices())
 	if step.Limit() == steptime.PeerCopies && j.Device.NVLink {
-		remedy = "put more tokens into a step"
+		remedy = "put more tokens into each lane, with a larger micro_batch_size"
 	}
 
 	var remedies []string

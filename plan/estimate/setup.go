@@ -66,7 +66,8 @@ func checkHasStepTime(p *plan.Plan) error {
 	case p.Spec.IsFitted():
 		return fmt.Errorf("method %s runs on one machine, and is not estimated", p.Spec.Method)
 	case p.Spec.TaskType.HasGroups():
-		return fmt.Errorf("task_type %s runs a varying number of passes in a lane, and is not estimated", p.Spec.TaskType)
+		return fmt.Errorf("task_type %s runs a varying number of passes in a lane, and is not estimated; "+
+			"a dry run of training shows its memory", p.Spec.TaskType)
 	case !p.HasData():
 		return errors.New("a job that continues a checkpoint is not estimated; expected the plan of a new job")
 	}

@@ -182,10 +182,11 @@ func (j Plan) gradientsOnHost(lanes int) int64 {
 // A device that offloads also needs free space to copy tensors back in when they are used; reserve is the size of that
 // space. A capacity of 0 means unknown, and nothing is offloaded.
 func offloaded(needed, capacity, reserve int64) int64 {
-	if capacity == 0 || needed <= capacity {
+	budget := offload.Budget(capacity)
+	if capacity == 0 || needed <= budget {
 		return 0
 	}
-	return min(needed, needed-capacity+reserve)
+	return min(needed, needed-budget+reserve)
 }
 
 // offloadedAtMost returns the peak host memory for tensors offloaded from one device, if the job would like to keep

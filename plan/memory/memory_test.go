@@ -159,7 +159,7 @@ func TestTooLargeJobIsRefusedWithAHint(t *testing.T) {
 				p.DeviceMemory = 16 * gb
 				p.Base.Memory.Frozen = 40 * gb
 			}, 20 * gb,
-			[]string{"machine's memory", "offloaded from the device, 26 GB", "load_in_4bit"},
+			[]string{"machine's memory", "offloaded from the device, 27 GB", "load_in_4bit"},
 		},
 		"a device of unknown size": {func(p *memory.Plan) { p.Kind, p.Base.Memory.Frozen = backend.CUDA, 400*gb }, 20 * gb, nil},
 		"a tiny machine": {

@@ -48,7 +48,7 @@ func (p Prediction) deviceLine() string {
 	switch {
 	case p.DeviceMemory == 0:
 		return wanted + "; the device's memory is unknown and not checked"
-	case p.Node.Device() > p.DeviceMemory && p.DeviceLeast <= p.DeviceMemory:
+	case p.Offloaded() > 0 && p.DeviceLeast <= p.DeviceMemory:
 		return wanted + ", which has " + formatBytes(p.DeviceMemory) +
 			": the rest is offloaded to the host, which is slower and gives the same result"
 	}

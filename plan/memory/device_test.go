@@ -29,3 +29,17 @@ func TestPinnedMemoryGrowsWithTheCopiesUpToItsLimit(t *testing.T) {
 		}
 	}
 }
+
+// A device keeps some of its memory free, so the table must not promise that a job fits into all of it.
+func TestAJobThatNeedsAllOfADeviceOffloads(t *testing.T) {
+	j := plan(100)
+	j.Kind = backend.CUDA
+	needed := j.Predict().Node.Device()
+
+	for memory, offloads := range map[int64]bool{needed: true, needed * 11 / 10: false} {
+		j.DeviceMemory = memory
+		if got := j.Predict().Offloaded(); (got > 0) != offloads {
+			t.Errorf("%d bytes of %d are offloaded from a device with %d", got, needed, memory)
+		}
+	}
+}
