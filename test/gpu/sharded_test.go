@@ -219,11 +219,13 @@ func TestSpreadWeightsChangeNoBit(t *testing.T) {
 	begin(t)
 
 	config := tiny("llama", oneKeyHead, `"hidden_size": 128, "intermediate_size": 512, "num_hidden_layers": 24`)
-	for _, set := range []string{"load_in_4bit=false", "load_in_4bit=true"} {
+
+	// The memory is a part of what one device would use: too little for all weights, but enough for a third of them.
+	for set, eighths := range map[string]int64{"load_in_4bit=false": 6, "load_in_4bit=true": 7} {
 		t.Run(set, func(t *testing.T) {
 			j := newJob(t, config, tasks.CausalLM, "bf16=true", "gradient_checkpointing=true", "lanes=3", "max_steps=6", set)
 			want := fakeGPUs(t, 1).train(j)
-			small := fmt.Sprintf("%s=%d", backend.MemoryEnv, want.logged(t, peakBytes)*3/4)
+			small := fmt.Sprintf("%s=%d", backend.MemoryEnv, want.logged(t, peakBytes)*eighths/8)
 
 			got := fakeGPUs(t, 3, small).train(j, "--force")
 			checkSameBits(t, got, want)
