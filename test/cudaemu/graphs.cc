@@ -54,11 +54,20 @@ struct NodeParameters {
     int ownership;
   };
 
+  struct CopyInContext {
+    int flags;
+    int reserved;
+    Context *context;
+    Copy copy;
+  };
+
   int type;
   int reserved[3];
 
   union {
     Launch launch;
+    CopyInContext copy;
+    Fill fill;
     Child child;
   };
 };
@@ -67,6 +76,8 @@ namespace {
 
 enum {
   CU_GRAPH_NODE_TYPE_KERNEL = 0,
+  CU_GRAPH_NODE_TYPE_MEMCPY = 1,
+  CU_GRAPH_NODE_TYPE_MEMSET = 2,
   CU_GRAPH_NODE_TYPE_GRAPH = 4
 };
 
@@ -120,6 +131,22 @@ Work workOf(const Copy &copy) {
     return nullptr;
   }
   return copyWork(copy.to.address + copy.to.x, copy.from.address + copy.from.x, copy.width);
+}
+
+Work workOf(const NodeParameters &parameters) {
+  switch (parameters.type) {
+    case CU_GRAPH_NODE_TYPE_KERNEL:
+      return launchWork(parameters.launch);
+    case CU_GRAPH_NODE_TYPE_MEMCPY:
+      return workOf(parameters.copy.copy);
+    case CU_GRAPH_NODE_TYPE_MEMSET:
+      return workOf(parameters.fill);
+    case CU_GRAPH_NODE_TYPE_GRAPH:
+      return workOf(*parameters.child.graph);
+    default:
+      notEmulated("a graph's node of type %d", parameters.type);
+      return nullptr;
+  }
 }
 
 int add(Node **node, Graph *graph, Work work) {
@@ -178,16 +205,12 @@ API int cuGraphAddChildGraphNode(Node **node, Graph *graph, Node ** /*dependenci
 
 API int cuGraphAddNode_v2(Node **node, Graph *graph, Node ** /*dependencies*/, void * /*edges*/, size_t /*count*/,
                           const NodeParameters *parameters) {
-  if (parameters->type == CU_GRAPH_NODE_TYPE_KERNEL) {
-    return add(node, graph, launchWork(parameters->launch));
-  }
-  if (parameters->type != CU_GRAPH_NODE_TYPE_GRAPH) {
-    return notEmulated("cuGraphAddNode of type %d", parameters->type);
+  const bool movesChild =
+      parameters->type == CU_GRAPH_NODE_TYPE_GRAPH && parameters->child.ownership == CU_GRAPH_CHILD_GRAPH_OWNERSHIP_MOVE;
+  if (!movesChild) {
+    return add(node, graph, workOf(*parameters));
   }
 
-  if (parameters->child.ownership != CU_GRAPH_CHILD_GRAPH_OWNERSHIP_MOVE) {
-    return add(node, graph, workOf(*parameters->child.graph));
-  }
   *node = new Node{.child = parameters->child.graph};
   graph->nodes.push_back(*node);
   return OK;
@@ -242,6 +265,10 @@ API int cuGraphExecMemsetNodeSetParams(Executable *executable, Node *node, const
 
 API int cuGraphExecMemcpyNodeSetParams(Executable *executable, Node *node, const Copy *copy, Context *) {
   return update(executable, node, workOf(*copy));
+}
+
+API int cuGraphExecNodeSetParams(Executable *executable, Node *node, const NodeParameters *parameters) {
+  return update(executable, node, workOf(*parameters));
 }
 
 API int cuGraphExecChildGraphNodeSetParams(Executable *executable, Node *node, Graph *child) {
