@@ -18,8 +18,9 @@ const failedAllocation = "ran out of memory earlier than expected"
 const skipLargeKernels = "CUDAEMU_MAX_WORK=1e6"
 
 // offloadedJob returns a job with one step whose activations are several times what one of its programs needs.
-func offloadedJob(t *testing.T, set ...string) tinyJob {
-	config := tiny("llama", `"hidden_size": 128, "intermediate_size": 512, "num_hidden_layers": 32, "num_attention_heads": 8`,
+func offloadedJob(t *testing.T, layers int, set ...string) tinyJob {
+	config := tiny("llama", `"hidden_size": 128, "intermediate_size": 512, "num_attention_heads": 8`,
+		fmt.Sprint(`"num_hidden_layers": `, layers),
 		`"max_position_embeddings": 512, "initializer_range": 0.02`)
 	return newJob(t, config, tasks.CausalLM, "length_buckets=512", "max_steps=1", "lanes=1", "micro_batch_size=1").with(set...)
 }
@@ -49,17 +50,21 @@ func predictMemory(t *testing.T, j tinyJob) (least, all int64) {
 func TestEveryAcceptedPoolSizeIsEnough(t *testing.T) {
 	begin(t)
 
-	for name, set := range map[string][]string{
-		"full":   {"method=full"},
-		"lora":   {"method=lora"},
-		"4 bits": {"load_in_4bit=true"},
+	// An adapter needs more layers to have as much to offload.
+	for name, tt := range map[string]struct {
+		layers int
+		set    string
+	}{
+		"full":   {32, "method=full"},
+		"lora":   {48, "method=lora"},
+		"4 bits": {52, "load_in_4bit=true"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "full" {
 				notInShort(t)
 			}
 			begin(t)
-			testPoolSizes(t, offloadedJob(t, set...))
+			testPoolSizes(t, offloadedJob(t, tt.layers, tt.set))
 		})
 	}
 }
@@ -134,7 +139,7 @@ func TestAJobThatBarelyFitsIsEvaluated(t *testing.T) {
 	begin(t)
 	needEmulator(t)
 
-	j := offloadedJob(t, "val_set_size=4", "micro_batch_size=4")
+	j := offloadedJob(t, 32, "val_set_size=4", "micro_batch_size=4")
 	least, _ := predictMemory(t, j)
 
 	// On a GPU this small, Carillon uses two thirds of the memory that CUDA's context leaves.
