@@ -45,7 +45,7 @@ var mutants = []mutant{
 		[]string{"train TestLaterHigherHandshakeWins"}},
 	{"v9-remember-who-fails-with-whom", "nodes that fail together are not kept apart", "train/roster/retry.go",
 		"\tv.remember(failed)\n", "",
-		[]string{"train/roster TestNodesThatReachEachOtherTrain", lives}},
+		[]string{"train/roster TestNodesThatReachEachOtherTrain", "test/sim TestMembersNoticeThatOneFallsSilent"}},
 	{"v10-replace-a-plan-that-cannot-begin", "a plan that cannot begin is not replaced", "train/roster/plan.go",
 		"why := v.lostJoiners(candidates)", "var why []string",
 		[]string{"test/sim TestJoinerDiesAtAnyMoment"}},
