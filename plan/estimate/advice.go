@@ -83,18 +83,28 @@ var (
 	}
 )
 
-// enable returns the setup with the settings turned on. ok is false if one of them does not apply to the job.
+// enable returns the setup with the settings turned on. ok is false if the job does not support them.
 func (j setup) enable(settings ...setting) (changed setup, ok bool) {
 	changed = j
+
+	// A setting can change the default of the next: with load_in_4bit, a job may lose its gradient checkpointing.
 	for _, s := range settings {
-		if !s.applies(j) {
+		if !s.applies(changed) {
 			return j, false
 		}
 		s.enable(&changed.memoryPlan)
+
+		var err error
+		if changed.memoryPlan, err = changed.memoryPlan.On(j.backend, nil); err != nil {
+			return j, false
+		}
 	}
 
-	var err error
-	changed.memoryPlan, err = changed.memoryPlan.On(j.backend, nil)
+	if j.costs == nil {
+		return changed, true
+	}
+
+	changed, err := changed.withCosts()
 	return changed, err == nil
 }
 
@@ -102,11 +112,6 @@ func (j setup) enable(settings ...setting) (changed setup, ok bool) {
 func (j setup) gainOf(changed setup) string {
 	if j.costs == nil {
 		return "may be faster"
-	}
-
-	changed, err := changed.withCosts()
-	if err != nil {
-		return "" // The job does not support these settings.
 	}
 
 	ratio := changed.step().Seconds() / j.step().Seconds()
@@ -143,9 +148,11 @@ func (j setup) offloadingWarning() string {
 		text += ", which copies " + humanize.Bytes(uint64(j.step().Offloaded)) + " in a step"
 	}
 
+	// The first remedy with which the job fits is advised, or else the first that is known to help.
+	var partial string
 	for _, settings := range againstOffloading {
 		changed, ok := j.enable(settings...)
-		if !ok || changed.memoryPlan.Predict().Offloaded() > 0 {
+		if !ok {
 			continue
 		}
 		gain := j.gainOf(changed)
@@ -157,10 +164,16 @@ func (j setup) offloadingWarning() string {
 		for _, s := range settings {
 			keys = append(keys, s.key+": true")
 		}
-		return fmt.Sprintf("%s; with %s it fits, and a step %s, but the result may differ",
-			text, strings.Join(keys, " and "), gain)
+		with := "; with " + strings.Join(keys, " and ")
+
+		if !changed.offloads() {
+			return text + with + " it fits, and a step " + gain + ", but the result may differ"
+		}
+		if j.costs != nil {
+			partial = cmp.Or(partial, with+" it offloads less, and a step "+gain+", but the result may differ")
+		}
 	}
-	return text
+	return text + partial
 }
 
 // failureWarning warns if the job fits into the devices only as long as no machine fails.

@@ -249,7 +249,7 @@ func TestAClusterWarnsOfItsSmallGPUs(t *testing.T) {
 
 	warnings := ClusterWarnings(llama8B.plan(t), []api.Machine{lost, {Kind: "cpu amd64"}, t4, t4})
 	checkWarns(t, warnings, "on 2 machines with 1 x cuda Tesla T4")
-	checkWarns(t, warnings, "with load_in_4bit: true it fits")
+	checkWarns(t, warnings, "with load_in_4bit: true it offloads less, and a step would take")
 }
 
 func TestALargeFullJobFitsEightH100s(t *testing.T) {
