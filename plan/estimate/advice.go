@@ -169,7 +169,7 @@ func (j setup) offloadingWarning() string {
 		if !changed.offloads() {
 			return text + with + " it fits, and a step " + gain + ", but the result may differ"
 		}
-		if j.costs != nil {
+		if j.costs != nil && changed.step().Offloaded < j.step().Offloaded {
 			partial = cmp.Or(partial, with+" it offloads less, and a step "+gain+", but the result may differ")
 		}
 	}
