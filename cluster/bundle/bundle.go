@@ -173,7 +173,7 @@ func copyTrust(old, replacement string) error {
 		if err := os.MkdirAll(filepath.Join(replacement, dir), 0o700); err != nil {
 			return err
 		}
-		if err := os.WriteFile(filepath.Join(replacement, dir, pki.CAFile), text, 0o644); err != nil {
+		if err := durable.WriteFile(filepath.Join(replacement, dir, pki.CAFile), text, 0o644); err != nil {
 			return err
 		}
 	}
