@@ -389,9 +389,16 @@ int carillon_register(void *pjrt_api) {
 	while (e && e->type != FFI_EXTENSION) {
 		e = e->next;
 	}
-	if (!e || pthread_key_create(&scratch_key, free) != 0) {
+	if (!e) {
 		return 0;
 	}
+
+	// A process may open a plugin under several paths. A new key would lose the scratch memory of its threads.
+	static int has_key;
+	if (!has_key && pthread_key_create(&scratch_key, free) != 0) {
+		return 0;
+	}
+	has_key = 1;
 
 	return register_handler(e, "carillon_product", handle_product) && register_handler(e, "carillon_sum", handle_sum) &&
 		   register_handler(e, "carillon_expansion", handle_expansion);

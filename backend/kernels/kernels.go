@@ -60,7 +60,7 @@ func Available() (names []string) {
 	return names
 }
 
-// Register registers the kernels as custom calls with a plugin's PJRT_Api. Call it once in a process.
+// Register registers the kernels as custom calls with a plugin's PJRT_Api. Calls must not overlap.
 func Register(api unsafe.Pointer) error {
 	if C.carillon_register(api) == 0 {
 		return errors.New("the plugin rejects custom calls")
