@@ -28,6 +28,12 @@ func (c threeLanes) run(t *testing.T, runsAhead bool) (sums []int32, mostActive 
 	}
 
 	d := &enginetest.Device{Buckets: c.buckets, Weights: make([]float32, c.buckets[c.buckets.Count()])}
+
+	// The gradient grows with the weights, so each bucket has other exponents.
+	for i := range d.Weights {
+		d.Weights[i] = 1000 / float32(i+1)
+	}
+
 	m := enginetest.Model(c.buckets, d)
 	m.QuantizesOnDevice = !c.onHost
 	m.StreamsWeights = !c.onHost && !c.hasBatchLoss
