@@ -142,6 +142,7 @@ func (o Options) prepare(ctx context.Context, d accelerator) (Choice, error) {
 
 	c := Choice{Kind: d.kind, Name: d.kind + ":" + path, Why: fmt.Sprintf("%s: XLA's plugin %s", d.kind, path)}
 	if o.Tried {
+		c.FlashPassed = o.FlashPassed
 		return c, nil
 	}
 
@@ -156,6 +157,8 @@ func (o Options) prepare(ctx context.Context, d accelerator) (Choice, error) {
 	c.NominalMemory = result.NominalMemory
 	c.Capability = result.Capability
 	c.Exclusive = result.Exclusive
+	c.FlashPassed = result.flashPassed
+	c.FlashFailure = result.flashFailure
 
 	summary := fmt.Sprintf("%s: %d x %s, XLA's plugin %s, tried: within %.0e of the Go backend",
 		d.kind, len(result.Passed), result.Device, path, result.Worst)

@@ -117,6 +117,10 @@ type Options struct {
 	ProberEnv []string
 	// FlashAttention adds cuDNN's flash attention to the device test.
 	FlashAttention bool
+	// TryFlashAttention does the same, but a device that fails only that part is still used (Choice.FlashFailure).
+	TryFlashAttention bool
+	// FlashPassed says, with Tried, that the parent process has tested flash attention too.
+	FlashPassed bool
 
 	plugin   string // the FILE in a Name such as "cuda:FILE"
 	fakeGPUs int    // the N in the Name "fakegpu:N", otherwise 1
@@ -147,10 +151,16 @@ type Choice struct {
 	// Capability is an NVIDIA GPU's compute capability, such as 8.9, or 0.
 	Capability float64
 
+	FlashPassed  bool   // whether flash attention has passed its test on the devices
+	FlashFailure string // why it has failed that test, or ""
+
 	Exclusive bool     // only one process at a time can open the devices
 	Unused    []string // a reason for each of the machine's devices that is not in Devices
 	Notes     []string // what the user should know about the devices, such as the memory that other programs hold
 }
+
+// HasFlashAttention reports whether a job may use flash attention by default.
+func (c Choice) HasFlashAttention() bool { return c.HasBF16() && (c.FlashPassed || c.Kind == FakeGPU) }
 
 // Platform names the kind of backend and of processor, such as "cpu/amd64".
 func (c Choice) Platform() string { return c.Kind + "/" + runtime.GOARCH }
@@ -205,6 +215,9 @@ func (c Choice) Flags() []string {
 	namesDevice := c.Name != c.Kind // as in "cuda:FILE" or "fakegpu:N"
 	if namesDevice {
 		flags = append(flags, "--tried")
+	}
+	if c.FlashPassed {
+		flags = append(flags, "--flash-passed")
 	}
 	if c.Threads > 0 {
 		flags = append(flags, "--threads", strconv.Itoa(c.Threads))

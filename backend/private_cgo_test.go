@@ -122,7 +122,7 @@ func (b withoutFusedAttention) Capabilities() compute.Capabilities {
 func TestFlashAttentionIsCuDNNsOrAnError(t *testing.T) {
 	attention := func(g *Graph) []*Node {
 		x := Parameter(g, "x", shapes.Make(dtypes.Float32, 1, 2, 64, 64))
-		return autodiff.Gradient(ReduceAllSum(flash.Attention(x, x, x, 1)), x)
+		return autodiff.Gradient(ReduceAllSum(flash.Attention(x, x, x, nil, 1)), x)
 	}
 
 	text, _ := absentProgram(t, attention)

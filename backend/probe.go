@@ -41,6 +41,9 @@ type TestResult struct {
 	Exclusive     bool     `json:"exclusive,omitempty"`      // only one process at a time can open the devices
 	Unused        []string `json:"unused,omitempty"`         // a reason for each of the machine's devices that was not opened
 	Notes         []string `json:"notes,omitempty"`          // what the user should know about the devices
+
+	flashPassed  bool // as in Choice
+	flashFailure string
 }
 
 // Test checks a backend, given by its Choice.Name, in a separate process, because a device may crash or hang.
@@ -64,15 +67,25 @@ func (o Options) Test(ctx context.Context, name string) (TestResult, error) {
 	}
 
 	// Skip the test of flash attention on a TPU, which lacks it. Package model tells the user if a recipe asks for it.
-	if !o.FlashAttention || strings.HasPrefix(name, TPU) {
+	isWorthTrying := o.TryFlashAttention && Choice{Kind: CUDA, Capability: result.Capability}.HasBF16()
+	if !(o.FlashAttention || isWorthTrying) || strings.HasPrefix(name, TPU) {
 		return result, nil
 	}
 
 	process.command = append(process.command, "--flash-attention")
-	if _, err := process.on(result.Passed).result(ctx); err != nil {
+	_, err = process.on(result.Passed).result(ctx)
+	switch {
+	case err == nil:
+		result.flashPassed = true
+	case ctx.Err() != nil:
+		return result, ctx.Err()
+	case o.FlashAttention:
 		return result, fmt.Errorf(
 			"%w: %w; set flash_attention: false, which is slower and needs more memory, and report it with the output of carillon doctor",
 			ErrFlashAttention, err)
+	default:
+		result.flashFailure = fmt.Sprintf("%v (%s), so this machine computes without it, which is slower and needs more memory; "+
+			"report it with the output of carillon doctor", ErrFlashAttention, oneLine(err))
 	}
 	return result, nil
 }

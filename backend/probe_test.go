@@ -31,6 +31,34 @@ func TestAProbeIsGivenUpWithItsContext(t *testing.T) {
 	wantError(t, err, "context canceled")
 }
 
+func TestFlashAttentionIsUsedOnlyIfItPasses(t *testing.T) {
+	const prober = `case "$*" in
+		*--flash-attention*) echo "{\"error\": \"$FLASH_ERROR\"}" ;;
+		*) echo '{"passed": [0], "capability": 9.0}' ;;
+	esac`
+
+	test := func(o Options, failure string) (TestResult, error) {
+		o.Prober = []string{"sh", "-c", prober, "prober"}
+		o.ProberEnv = []string{"FLASH_ERROR=" + failure}
+		return o.Test(t.Context(), CUDA)
+	}
+
+	if r, err := test(Options{TryFlashAttention: true}, ""); err != nil || !r.flashPassed || r.flashFailure != "" {
+		t.Errorf("a good device gives %+v, %v", r, err)
+	}
+	if r, err := test(Options{}, ""); err != nil || r.flashPassed {
+		t.Errorf("without the test, it gives %+v, %v", r, err)
+	}
+
+	r, err := test(Options{TryFlashAttention: true}, "other bits")
+	if err != nil || r.flashPassed || !strings.Contains(r.flashFailure, "(other bits), so this machine computes without it") {
+		t.Errorf("a bad device gives %+v, %v", r, err)
+	}
+
+	_, err = test(Options{FlashAttention: true}, "other bits")
+	wantError(t, err, "other bits; set flash_attention: false")
+}
+
 func TestTheLineThatTellsMostIsFound(t *testing.T) {
 	for said, want := range map[string]string{
 		"":              "",

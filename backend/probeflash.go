@@ -36,8 +36,21 @@ func runAttentions(b compute.Backend) (fused, plain [][]probeOutput, err error) 
 	if plain, err = runGraph(b, 1, withGradients(plainAttention), flashInputs, flashOutputs); err != nil {
 		return nil, nil, err
 	}
-	fused, err = runGraph(b, probeRuns, withGradients(flash.Attention), flashInputs, flashOutputs)
+	fused, err = runGraph(b, probeRuns, withGradients(flashAttention), flashInputs, flashOutputs)
 	return fused, plain, err
+}
+
+// flashLengths are the tokens in each row, as for the slots of a lane. The second ends within a tile.
+var flashLengths = []int32{flashLen, 301}
+
+// onlyTokens returns x [B, H, T, hd] with zeros after each row's tokens. cuDNN may leave anything there.
+func onlyTokens(x *Node) *Node {
+	at := Iota(x.Graph(), shapes.Make(dtypes.Int32, x.Shape().Dimensions...), 2)
+	return Where(LessThan(at, Reshape(Const(x.Graph(), flashLengths), flashRows, 1, 1, 1)), x, ZerosLike(x))
+}
+
+func flashAttention(q, k, v *Node, scale float64) *Node {
+	return flash.Attention(q, k, v, Const(q.Graph(), flashLengths), scale)
 }
 
 func plainAttention(q, k, v *Node, scale float64) *Node {
@@ -51,8 +64,8 @@ func plainAttention(q, k, v *Node, scale float64) *Node {
 // sum(y*dy) with respect to q, k and v.
 func withGradients(attention func(q, k, v *Node, scale float64) *Node) func(q, k, v, dy *Node) []*Node {
 	return func(q, k, v, dy *Node) []*Node {
-		heads := func(x *Node) *Node { return Reshape(x, flashRows, -1, flashLen, flashWidth) }
-		y := attention(heads(q), heads(k), heads(v), 0.25)
+		heads := func(x *Node) *Node { return onlyTokens(Reshape(x, flashRows, -1, flashLen, flashWidth)) }
+		y := onlyTokens(attention(heads(q), heads(k), heads(v), 0.25))
 		return append([]*Node{y}, autodiff.Gradient(ReduceAllSum(Mul(y, heads(dy))), q, k, v)...)
 	}
 }

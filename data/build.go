@@ -93,8 +93,6 @@ func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, m Model) (*Tokeniz
 		return nil, fmt.Errorf("tokenized data: %w", err)
 	}
 
-	t.Report.PaddingFree = spec.PaddingFree
-	t.Report.Padding = t.Index.CountPadding(sampler, spec.TotalSteps(t.Report.EpochRows()))
 	return t, nil
 }
 

@@ -47,10 +47,9 @@ type preparer func(ctx context.Context, c *Corpus, settings taskSettings, facts 
 
 // description is a task's part of the text of a Report.
 type description struct {
-	trained     string       // phrase printed after the token count, such as "40.0 % of them with loss"
-	lines       []reportLine // task-specific lines, such as the label counts
-	lessPadding string       // advice on reducing padding; "" selects the default advice
-	warnings    []string
+	trained  string       // phrase printed after the token count, such as "40.0 % of them with loss"
+	lines    []reportLine // task-specific lines, such as the label counts
+	warnings []string
 }
 
 func (d *description) warn(format string, args ...any) {

@@ -12,6 +12,7 @@ import (
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
+	"carillon/shard"
 )
 
 // Measure adds the number and the lengths of the examples to facts, the properties from which the recipe's defaults are
@@ -92,6 +93,7 @@ func (c *Corpus) measureLengths(
 	}
 
 	measureRows(rows.rowSummary, minSequenceLen(tok), &facts.Tokens)
+	facts.Tokens.Mean = meanSizes(textsOf(rows.Sample, shard.Info{Task: spec.TaskType, Classes: len(spec.Labels)}, spec))
 	facts.Tokens.Target = report.LongestTarget
 	facts.Tokens.Replayed, err = c.measureReplayed(ctx, settings, tok)
 	return err
@@ -115,10 +117,8 @@ func (c *Corpus) fullLengths(ctx context.Context, settings tokenSettings, tok *t
 	})
 }
 
-// measureRows sets facts.Lengths to the token count of each row. If the task's examples are groups, such as a chosen
-// and a rejected answer, it also sets facts.Groups to the lengths of each group's rows.
+// measureRows sets facts.Lengths to the token count of each row.
 func measureRows(rows rowSummary, minLength int, facts *recipe.Tokens) {
-	facts.Groups = rows.Groups
 	facts.Lengths = make([]int, len(rows.Outlines))
 	for i, row := range rows.Outlines {
 		facts.Lengths[i] = int(row.Tokens)

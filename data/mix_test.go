@@ -91,7 +91,7 @@ func TestReplayLeavesTheTaskAsItIs(t *testing.T) {
 func TestLongReplayedPairsGetRoom(t *testing.T) {
 	task := recipeFor(t, "task.jsonl", lines("", `{"prompt":"q%d","completion":"a"}`, 30))
 	got := mustMix(t, task.WithReplay(file(t, "old.jsonl", `{"prompt":"`+strings.Repeat("x", 60)+`","completion":"a"}`), 0.1))
-	if !slices.Equal(got.spec.LengthBuckets, []int{8, 64}) || got.Report.Parts[1].Rows != 1 {
+	if !slices.Equal(got.spec.LengthBuckets, []int{64}) || got.Report.Parts[1].Rows != 1 {
 		t.Errorf("lengths %v, parts %+v", got.spec.LengthBuckets, got.Report.Parts)
 	}
 }

@@ -14,7 +14,6 @@ import (
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
-	"carillon/shard"
 )
 
 // Report counts the examples that were read, used and dropped. Plain text is cut into rows of sequence_len tokens, and
@@ -26,7 +25,6 @@ type Report struct {
 	Method, Balance string // values of the recipe keys method and balance
 	SequenceLen     int
 	Truncates       bool    // excess_length_strategy is truncate
-	PaddingFree     bool    // each lane packs its examples into one row
 	TrainsOnAll     bool    // the user has explicitly set val_set_size: 0
 	CanSetSide      bool    // the task supports truncation_side, but the recipe does not set it
 	MaxTargetLength int     // max_target_length
@@ -71,7 +69,7 @@ type Report struct {
 	Parts     []Part
 	Reweighed string // summary of the effect of balance_by
 
-	Padding shard.Padding // padding in the training batches; zero for a method that runs no steps
+	Padding Padding // padding in the training batches; zero for a method that runs no steps
 
 	Labels []LabelCount // in the order of class ids
 	Values ValueRange   // range of the training targets, for tasks.Number
@@ -134,6 +132,12 @@ type Source struct {
 	Sampled      int           // number of records from which Reading was inferred, or 0 for all
 
 	leftOut leftOutRecords
+}
+
+// Padding counts the tokens of some lanes, in the encoder and the decoder together.
+type Padding struct {
+	Text     int // the distinct tokens of their examples
+	Computed int // the same with padding
 }
 
 // Fill returns the fraction of the computed tokens that are not padding, and whether it is known.

@@ -8,7 +8,6 @@ import (
 	"carillon/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
-	"carillon/shard"
 )
 
 func withWarnings(r Report) string {
@@ -32,7 +31,7 @@ func TestReport(t *testing.T) {
 	r := Report{
 		ReadReport: read, Task: tasks.SeqCls, Method: "lora", Balance: "none", SequenceLen: 32,
 		Train: 50, Examples: 50, Validation: 10, ValidationExamples: 10, Tokens: 400, ValidationTokens: 90, P50: 7, P95: 20, Longest: 32,
-		Truncated: 12, LongestLeftOut: 44, LongestLeftOutFrom: "train.csv:5", Padding: shard.Padding{Text: 400, Computed: 1600},
+		Truncated: 12, LongestLeftOut: 44, LongestLeftOutFrom: "train.csv:5", Padding: Padding{Text: 400, Computed: 1600},
 		Labels: []LabelCount{{"bad", 46, 9}, {"good", 4, 1}},
 	}
 
@@ -49,7 +48,7 @@ batches     75.0 % of the tokens are padding
 warning: only 50 examples; method lora should have 100 or more: watch the validation loss
 warning: class "bad" has more than ten times the examples of "good": consider balance: weights or sampling
 warning: 20.0 % of the examples are longer than sequence_len 32, and are truncated: raise it, or set excess_length_strategy
-warning: more than half of the tokens in a batch are padding: consider length_buckets`
+warning: more than half of the tokens in a lane are padding: leave out length_buckets and packed_lengths, or lower sequence_len`
 	if got := withWarnings(r); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
@@ -85,7 +84,7 @@ func TestFewDroppedExamplesAreEnoughForAWarning(t *testing.T) {
 func TestReportOfTexts(t *testing.T) {
 	r := Report{
 		Task: tasks.CausalLM, Method: "full", SequenceLen: 8, Train: 2, Examples: 5, Tokens: 15, TrainedTokens: 9, P50: 3, P95: 4,
-		Longest: 4, Padding: shard.Padding{Text: 15, Computed: 16},
+		Longest: 4, Padding: Padding{Text: 15, Computed: 16},
 		EmptyCompletions: 1, FirstEmpty: "x:2", Unusable: 2, FirstUnusable: "x:1: why",
 	}
 

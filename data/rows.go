@@ -28,7 +28,7 @@ type rowSet struct {
 // rowSummary is what one pass over the rows finds.
 type rowSummary struct {
 	Outlines []rowOutline
-	Groups   [][]int // the lengths of each group's rows, for a task with groups
+	Sample   []shard.Example // some of the training rows
 
 	Counts        Report              // only the counts of examples and tokens, and ModelWarnings
 	RecordLengths recipe.LengthCounts // lengths before dropping or truncation, excluding plain text
@@ -136,7 +136,7 @@ func (s *rowSet) sources(row shardRow) (from []string) {
 func (s *rowSet) summarize(ctx context.Context, t *exampleTokenizer) (rowSummary, error) {
 	c := newRowCounter(s, t)
 	unknown := t.newUnknownTokens()
-	layouts := t.newLostLayouts()
+	whitespace := t.newLostWhitespace()
 	dropped := droppedCharacters{tok: t.tok}
 	var calls toolCalls
 	var unread unreadKwargs
@@ -153,7 +153,7 @@ func (s *rowSet) summarize(ctx context.Context, t *exampleTokenizer) (rowSummary
 
 		c.addExample(x, tokenized)
 		unknown.add(x, tokenized)
-		layouts.add(x)
+		whitespace.add(x)
 		dropped.add(allText(x), e.from)
 		calls.add(x)
 		unread.add(x, t.chat)
@@ -168,7 +168,7 @@ func (s *rowSet) summarize(ctx context.Context, t *exampleTokenizer) (rowSummary
 	b.finish()
 	c.Counts.setLengths(c.lengths)
 	c.Counts.ModelWarnings = slices.Concat(
-		unknown.warnings(), dropped.warnings(), layouts.warnings(), templateWarnings(c.Counts), calls.warnings(t.chat), unread.warnings())
+		unknown.warnings(), dropped.warnings(), whitespace.warnings(), templateWarnings(c.Counts), calls.warnings(t.chat), unread.warnings())
 	return c.rowSummary, c.err
 }
 
@@ -283,20 +283,13 @@ func (c *rowCounter) addRow(row shardRow) {
 		Stratum: row.stratum,
 	})
 
-	if task.HasGroups() {
-		var lengths []int
-		for _, x := range rows {
-			lengths = append(lengths, len(x.Tokens))
-		}
-		c.Groups = append(c.Groups, lengths)
-	}
-
 	if row.Validation {
 		c.Counts.Validation++
 		return
 	}
 
 	c.Counts.Train++
+	c.addToSample(row.Example)
 	if task.PredictsTokens() && task != tasks.GRPO {
 		c.findAddedTargets(row, rows)
 	}

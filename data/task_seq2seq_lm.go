@@ -102,8 +102,7 @@ func previewSeq2Seq(t *Tokenized, _ int, p *PreviewRow) {
 
 func describeSeq2Seq(r Report) description {
 	return description{
-		trained:     fmt.Sprintf("targets of %d tokens, the longest %d", r.TrainedTokens, r.LongestTarget),
-		lessPadding: "consider length_buckets, or a smaller max_target_length",
-		warnings:    emptyAnswerWarnings(r),
+		trained:  fmt.Sprintf("targets of %d tokens, the longest %d", r.TrainedTokens, r.LongestTarget),
+		warnings: emptyAnswerWarnings(r),
 	}
 }

@@ -66,7 +66,10 @@ func (t *exampleTokenizer) encodeSeparately(texts []string, limit int, side job.
 		encoded := encodedTexts{specialTokens: t.single, a: t.tok.Encode(text, nil), padding: -1}
 		tokens, _ := encoded.wrap(max(format.TextLimit(limit), t.single.len()), side)
 
-		if len(input.tokens) > 0 && len(tokens) > 0 {
+		if len(tokens) == 0 && len(texts) > 1 {
+			tokens = []int32{0} // Each text of a pair needs a token, also if the tokenizer adds none to an empty one.
+		}
+		if len(input.tokens) > 0 {
 			input.starts = append(input.starts, int32(len(input.tokens)))
 		}
 		input.tokens = append(input.tokens, tokens...)

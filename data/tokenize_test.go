@@ -307,7 +307,7 @@ func TestBuildAndReadAShard(t *testing.T) {
 	}
 
 	s.Batch(&b, p, 3, 1)
-	if b.Real != 2 || b.Len != 8 || b.Predicted() < 2 {
+	if b.Real != 2 || b.Len != 4 || b.Predicted() < 2 {
 		t.Errorf("batch of %d rows, length %d, %d labels", b.Real, b.Len, b.Predicted())
 	}
 }

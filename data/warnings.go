@@ -59,7 +59,8 @@ func (r Report) Warnings() []string {
 		percent(otherwiseRemoved, all+otherwiseRemoved))
 
 	fill, known := r.Fill()
-	warn(known && fill < 0.5, "more than half of the tokens in a batch are padding: %s", r.lessPadding())
+	warn(known && fill < 0.5,
+		"more than half of the tokens in a lane are padding: leave out length_buckets and packed_lengths, or lower sequence_len")
 	return out
 }
 
@@ -154,16 +155,4 @@ func (r Report) whyNotTruncated() string {
 		return ""
 	}
 	return " (truncation removes the end, so an example whose prompt leaves no room for the answer is dropped)"
-}
-
-func (r Report) lessPadding() string {
-	switch {
-	case r.PaddingFree:
-		return "consider packed_lengths"
-	case r.Train != r.Examples:
-		return "sequence_len is longer than the data needs"
-	case 2*r.Longest < r.SequenceLen && r.SequenceLen > job.PaddedLength(r.Longest):
-		return fmt.Sprintf("the longest example has %d tokens, so lower length_buckets, or leave that key out", r.Longest)
-	}
-	return cmp.Or(r.describeTask().lessPadding, "consider length_buckets")
 }

@@ -8,27 +8,27 @@ import (
 	"carillon/data/schema"
 )
 
-// layouts lists the kinds of white space that some tokenizers, such as T5's, do not preserve. In each entry, text is a
+// whitespaces lists the kinds of white space that some tokenizers, such as T5's, do not preserve. In each entry, text is a
 // sample of the white space, and collapsed is what such a tokenizer reduces it to. If both give the same tokens, the
 // tokenizer loses that kind.
-var layouts = []layout{
+var whitespaces = []whitespace{
 	{name: "line breaks", text: "\n", collapsed: " "},
 	{name: "indentation", text: "\n  ", collapsed: "\n "},
 	{name: "tabs", text: "\t", collapsed: " "},
 }
 
-type layout struct{ name, text, collapsed string }
+type whitespace struct{ name, text, collapsed string }
 
-// lostLayouts finds white space in the targets that the model cannot learn to generate.
-type lostLayouts struct {
-	lost              []layout
-	occurs            map[layout]bool
+// lostWhitespace finds white space in the targets that the model cannot learn to generate.
+type lostWhitespace struct {
+	lost              []whitespace
+	occurs            map[whitespace]bool
 	affected, targets int
 }
 
-func (t *exampleTokenizer) newLostLayouts() *lostLayouts {
-	found := &lostLayouts{occurs: map[layout]bool{}}
-	for _, l := range layouts {
+func (t *exampleTokenizer) newLostWhitespace() *lostWhitespace {
+	found := &lostWhitespace{occurs: map[whitespace]bool{}}
+	for _, l := range whitespaces {
 		isLost := slices.Equal(t.tok.Encode("a"+l.text+"a", nil), t.tok.Encode("a"+l.collapsed+"a", nil))
 		if isLost && t.settings.TaskType.Generates() {
 			found.lost = append(found.lost, l)
@@ -37,7 +37,7 @@ func (t *exampleTokenizer) newLostLayouts() *lostLayouts {
 	return found
 }
 
-func (f *lostLayouts) add(x schema.Example) {
+func (f *lostWhitespace) add(x schema.Example) {
 	f.targets++
 
 	isAffected := false
@@ -54,7 +54,7 @@ func (f *lostLayouts) add(x schema.Example) {
 	}
 }
 
-func (f *lostLayouts) warnings() []string {
+func (f *lostWhitespace) warnings() []string {
 	if f.affected == 0 {
 		return nil
 	}

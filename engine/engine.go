@@ -103,12 +103,12 @@ func (e *Engine) SelfTest() error {
 // If the device hangs, call returns an error while work is still running. After an error, the caller must
 // therefore not read the variables that work writes.
 func (e *Engine) call(d *device, b *shard.Batch, work func(progress func()) error) error {
-	length := 0
+	tokens := 0
 	if b != nil {
-		length = rowLength(b)
+		tokens = b.Size()
 	}
 
-	err := e.watchdog.Run(length, func(progress func()) error {
+	err := e.watchdog.Run(tokens, func(progress func()) error {
 		d.calls.Add(1)
 		defer d.calls.Add(-1)
 		return work(progress)
@@ -126,9 +126,6 @@ func (e *Engine) call(d *device, b *shard.Batch, work func(progress func()) erro
 		return e.model.Pool.remove(d, err)
 	}
 }
-
-// rowLength returns the number of tokens in a row of a batch, including the decoder's tokens of an encoder-decoder.
-func rowLength(b *shard.Batch) int { return b.Len + b.TargetLen }
 
 // onEachDevice calls work for all of the devices at the same time, under the watchdog.
 func (e *Engine) onEachDevice(devices []*device, work func(i int, d *device) error) error {

@@ -29,8 +29,22 @@ type Model struct {
 	Convert func(from, to int)
 	// BatchLoss is set if the loss uses in-batch negatives, and so needs the outputs of all lanes.
 	BatchLoss *BatchLoss
+	// Memo is set if the devices remember something about each example. A model with a BatchLoss has none.
+	Memo Memo
 	// Compiling reports whether a program is being compiled. It may be nil.
 	Compiling func() bool
+}
+
+// Memo holds values that never change for an example, such as its reference log-probabilities in DPO. A node that lacks one computes it
+// again with the same bits, so the nodes tell each other what they know only to save that work.
+type Memo interface {
+	// Begin is called before each step, with the number of steps that are done. If that has not risen, a device may have been faulty,
+	// so the memo forgets what it has got since then.
+	Begin(step uint64)
+	// Tell encodes what the node knows of some examples. The length of the result depends only on their number.
+	Tell(examples []int) []float32
+	// Learn adds what another node's Tell has returned for the examples.
+	Learn(examples []int, told []float32)
 }
 
 // Residency says what a lane keeps on its device while the device computes other lanes of the step.

@@ -405,7 +405,7 @@ func (s *Step) Timing() Timing {
 	t := Timing{Step: s.number, Took: s.elapsed}
 	for _, l := range s.nonEmpty() {
 		t.Lanes++
-		t.Tokens += l.batch.Rows * rowLength(&l.batch)
+		t.Tokens += l.batch.Size()
 	}
 	return t
 }

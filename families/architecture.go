@@ -28,7 +28,7 @@ type Classifier interface {
 	Classes() []string
 	// HeadTask returns the task_type of the base model's head, or "" if it is not a classification head.
 	HeadTask() tasks.Task
-	// Score returns the n outputs [B, n] of the classification head for the hidden states
+	// Score returns the n outputs [B·E, n] of the classification head for the hidden states
 	// x [B, T, d] of s.
 	Score(p nn.Params, x *Node, s nn.Sequence, n int) *Node
 }
@@ -41,7 +41,7 @@ type HeadTransform interface {
 
 // EncoderDecoder is an architecture with an encoder and a decoder.
 type EncoderDecoder interface {
-	// Decode returns the decoder's hidden states [B, Td, d] for its input ids (int32 [B, Td]).
-	// memory [B, T, d] is the encoder's output for s.
-	Decode(p nn.Params, ids, memory *Node, s nn.Sequence) *Node
+	// Decode returns the decoder's hidden states [B, Td, d] for the tokens of target.
+	// memory [B, T, d] is the encoder's output for source.
+	Decode(p nn.Params, target, source nn.Sequence, memory *Node) *Node
 }

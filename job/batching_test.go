@@ -1,10 +1,7 @@
 package job
 
 import (
-	"slices"
 	"testing"
-
-	"pgregory.net/rapid"
 )
 
 func TestTotalSteps(t *testing.T) {
@@ -26,24 +23,4 @@ func TestTotalSteps(t *testing.T) {
 				tt.spec.MaxSteps, tt.spec.NumEpochs, tt.spec.Lanes, tt.spec.MicroBatchSize, tt.examples, got, tt.want)
 		}
 	}
-}
-
-func TestBalancedLanesStayWithinTheirBound(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		lanes := rapid.IntRange(1, 9).Draw(t, "lanes")
-		each := rapid.IntRange(1, 5).Draw(t, "examples for each")
-		lengths := rapid.SliceOfN(rapid.IntRange(1, 100), 1, lanes*each).Draw(t, "lengths")
-		slices.Sort(lengths)
-		slices.Reverse(lengths)
-
-		tokens := make([]int, lanes)
-		for i, lane := range BalanceLanes(lengths, lanes) {
-			tokens[lane] += lengths[i]
-		}
-
-		isDescending := slices.IsSortedFunc(tokens, func(a, b int) int { return b - a })
-		if !isDescending || tokens[0] > each*lengths[0] || tokens[0]-tokens[lanes-1] > lengths[0] {
-			t.Errorf("the lanes have %v tokens", tokens)
-		}
-	})
 }

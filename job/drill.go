@@ -26,7 +26,7 @@ const DrillCoordinator = "coordinator"
 
 // The phases of a step in which a drill can kill a node. DuringForward includes the sampling of answers, and exists
 // only for tasks with groups, such as DPO and GRPO. DuringGather is the all-gather in which the nodes exchange their
-// lanes' outputs. It exists only for tasks whose loss compares the rows of all lanes.
+// lanes' outputs. It exists only for tasks whose loss compares the rows of all lanes, and for DPO before a step that repeats a pair.
 const (
 	DuringForward  = "forward"
 	DuringGather   = "gather"

@@ -1,20 +1,24 @@
 package job
 
-import "cmp"
+import (
+	"cmp"
+
+	"carillon/job/layout"
+)
 
 // SamplerConfig holds the settings that determine the rows of each batch. They come from several sections of a Spec.
 type SamplerConfig struct {
 	Seed       uint64
 	Lanes      int
-	MicroBatch int // number of rows per lane
-	// Epochs is the number of passes over the training data. If the data ends within the last batch, that batch is
-	// filled up with empty rows. 0 means that the data repeats until max_steps ends the job.
+	MicroBatch int // mean number of examples per lane
+	// Epochs is the number of passes over the training data. If the data ends within the last step, that step has
+	// fewer examples. 0 means that the data repeats until max_steps ends the job.
 	Epochs float64
-	// Buckets are the possible lengths of a batch, ascending. A batch gets the
-	// smallest that fits the lane's examples.
+	// Buckets are the lengths that GRPO's prompts are padded to, ascending. No example is longer than the last.
 	Buckets []int
-	// PackedLengths, if not nil, makes each lane of a training step one packed row. They are its possible lengths, ascending.
-	PackedLengths []int
+	// Layout and Reading decide which lane gets an example.
+	Layout  layout.Plan
+	Reading layout.Reading
 	// EvalExamples limits the number of evaluated validation examples. 0 means no limit.
 	EvalExamples int
 	// Balanced turns on class-balanced sampling with replacement: each row draws a class uniformly, and then one of
@@ -27,7 +31,7 @@ type SamplerConfig struct {
 	// MLMProbability is the fraction of a row's tokens that are masked and predicted, in
 	// (0, 1]. It is 0 except for masked language modeling.
 	MLMProbability float64
-	// TargetLen is the length, in tokens, to which an encoder-decoder model's target texts are padded.
+	// TargetLen is the most tokens in a target of an encoder-decoder model.
 	TargetLen int
 	// Generations is the number of answers that GRPO samples per prompt, or 0 for other tasks.
 	Generations int
@@ -46,7 +50,8 @@ func (s Spec) SamplerConfig() SamplerConfig {
 		MicroBatch:     s.MicroBatchSize,
 		Epochs:         s.NumEpochs,
 		Buckets:        s.LengthBuckets,
-		PackedLengths:  s.PackedLengths,
+		Layout:         s.LanePlan(),
+		Reading:        s.Reading(),
 		EvalExamples:   s.EvalExamples,
 		Balanced:       s.Balance == "sampling",
 		TokenDropout:   s.TokenDropout,

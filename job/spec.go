@@ -3,6 +3,7 @@ package job
 import (
 	"slices"
 
+	"carillon/job/layout"
 	"carillon/job/tasks"
 )
 
@@ -40,9 +41,9 @@ type Model struct {
 	// softmax, logits and the trained parameters stay in float32. Only for GPUs and TPUs.
 	BF16 *bool `json:"bf16,omitempty"`
 	// FlashAttention computes a decoder's attention with [cuDNN's flash attention](backends.md#flash-attention). It requires
-	// bf16 and an NVIDIA GPU, and cannot be combined with sample_packing or method prefix. It has never run on a real GPU,
-	// so it is tested on your GPU before training starts.
-	FlashAttention bool `json:"flash_attention,omitempty"`
+	// bf16 and an NVIDIA GPU, and cannot be combined with method prefix. It has never run on a real GPU, so it is tested on your
+	// GPU before training starts.
+	FlashAttention *bool `json:"flash_attention,omitempty"`
 	// LoadIn4Bit quantizes the frozen matrices of the base model's blocks to [4 bits](../guides/memory.md#quantization)
 	// (NF4), as in QLoRA. It works with every method except full.
 	LoadIn4Bit bool `json:"load_in_4bit,omitempty"`
@@ -136,7 +137,7 @@ type Tokenization struct {
 
 	// SequenceLen is the maximum length of an example, in tokens. If you set it, it also truncates inputs at inference.
 	SequenceLen int `json:"sequence_len"`
-	// MaxTargetLength is the maximum length of the target with seq2seq_lm, in tokens. All targets are padded to it.
+	// MaxTargetLength is the maximum length of the target with seq2seq_lm, in tokens.
 	MaxTargetLength int `json:"max_target_length,omitempty"`
 	// ExcessLengthStrategy says what to do with examples that are too long: drop, truncate or error.
 	ExcessLengthStrategy string `json:"excess_length_strategy,omitempty"`
@@ -290,16 +291,15 @@ type Batching struct {
 	// Lanes is the number of micro-batches in a step, at most 4096. It does not depend on the number of nodes, and limits
 	// how many devices can share the work.
 	Lanes int `json:"lanes"`
-	// MicroBatchSize is the number of examples per lane. With PaddingFree, it is their mean number.
+	// MicroBatchSize is the mean number of examples per lane. A lane gets more short examples, or fewer long ones.
 	MicroBatchSize int `json:"micro_batch_size"`
-	// LengthBuckets are the lengths that batches are padded to, in tokens: up to four, ascending. If you set
-	// them, the last one is SequenceLen. Each batch uses the shortest that fits, and each length is compiled separately.
+	// LengthBuckets are up to four lengths in tokens, ascending. If you set them, the last one is SequenceLen, and the lanes get
+	// at most as many compiled lengths as you list. GRPO pads its prompts to them.
 	LengthBuckets []int `json:"length_buckets"`
-	// PaddingFree packs the examples of each step into one row for each lane, so that all lanes are about equally long and have
-	// little padding. The examples do not attend to each other, and each step has the same ones as without it.
+	// PaddingFree has no effect: a lane [never has padding between its examples](../guides/settings.md#lanes).
 	PaddingFree bool `json:"padding_free"`
-	// PackedLengths are the lengths that those rows are padded to, in tokens: up to four, ascending. The last must hold
-	// MicroBatchSize of the longest examples.
+	// PackedLengths are the lengths that a lane's tokens are padded to: up to four, ascending. Each is compiled separately. A lane
+	// that is longer than the last takes several passes.
 	PackedLengths []int `json:"packed_lengths,omitempty"`
 	// MaxSteps is the total number of training steps. Set either this or NumEpochs.
 	MaxSteps int `json:"max_steps"`
@@ -317,6 +317,8 @@ type Batching struct {
 
 	// Fork is not a recipe key: it is derived from the run in ForkFrom.
 	Fork Fork `json:"fork,omitzero"`
+	// Layout is not a recipe key: it is fitted to the data. Read it with Spec.LanePlan.
+	Layout layout.Plan `json:"layout,omitzero"`
 }
 
 // Optimization configures AdamW and the schedule of its learning rate.

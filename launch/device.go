@@ -6,19 +6,26 @@ import (
 
 	"carillon/backend"
 	"carillon/job"
+	"carillon/plan"
 	"carillon/plan/memory"
 	"carillon/run"
 )
 
 // chooseBackend chooses and tests the backend of a job's nodes on this machine. They share a GPU's memory in equal parts.
-func chooseBackend(ctx context.Context, env run.Env, j memory.Plan) (backend.Choice, error) {
+func chooseBackend(ctx context.Context, env run.Env, p *plan.Plan, j memory.Plan) (backend.Choice, error) {
 	o := env.TrainingOptions(j.Threads)
-	o.FlashAttention = j.FlashAttention
+	o.FlashAttention = j.NeedsFlashAttention()
+	o.TryFlashAttention = p.Spec.WantsFlashAttention(p.DeviceSettings) && p.Base.FlashObstacle == ""
+
 	c, err := backend.Choose(ctx, o)
 	if err != nil {
 		return c, err
 	}
 	noteBackend(env, c)
+
+	if c.FlashFailure != "" {
+		env.Note(c.FlashFailure)
+	}
 
 	if c, err = c.SharedBy(j.Processes()); err != nil {
 		return c, job.BadInput(fmt.Errorf("%d nodes on this machine; use fewer, because %w", j.Processes(), err))

@@ -117,9 +117,8 @@ func (t *training) inherit(ctx context.Context, in inheritance) error {
 		return err
 	}
 
-	// A device keeps the parent's precision and gradient checkpointing, unless the fork sets others.
-	changesDevice := func(c recipe.Change) bool { return c.Key == "bf16" || c.Key == "gradient_checkpointing" }
-	if !slices.ContainsFunc(recipe.Changes(in.parent.Spec, t.spec), changesDevice) {
+	// The plan has the parent's settings for its device too, unless the parent was killed before it recorded them.
+	if recipe.KeepsDeviceSettings(recipe.Changes(in.parent.Spec, t.spec)) {
 		t.deviceSettings = cmp.Or(t.deviceSettings, in.checkpoints[len(in.checkpoints)-1].DeviceSettings)
 	}
 

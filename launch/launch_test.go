@@ -73,7 +73,7 @@ func TestMistakesAreRefusedBeforeAnythingIsWritten(t *testing.T) {
 	for _, tt := range []struct{ set, remove, want string }{
 		{"sequence_len=65", "", "sequence_len: 65; the base model"},
 		{"sequence_len=60 method=prompt prompt.num_virtual_tokens=5", "", "takes at most 64 tokens, of which method prompt takes 5"},
-		{"lanes=64 nodes=64 micro_batch_size=65536", "", "activations of 65536 x 16 tokens"},
+		{"lanes=64 nodes=64 micro_batch_size=65536 neftune_noise_alpha=1", "", "activations of 1 x "},
 		{"min_nodes=2", "", "min_nodes: 2 is above nodes 1"},
 		{"nodes=3 max_nodes=2", "", "max_nodes: 2 is below nodes 3"},
 		{"", "tokenizer.json", "tokenizer.json"},

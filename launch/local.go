@@ -161,7 +161,7 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ memory
 	j.Drills = l.Drills
 	j.Threads = cmp.Or(p.Spec.CPUThreads, backend.ShareOfCores(p.Spec.Nodes))
 
-	choice, err := chooseBackend(ctx, env, j)
+	choice, err := chooseBackend(ctx, env, p, j)
 	if err != nil {
 		return memory.Prediction{}, setup, err
 	}

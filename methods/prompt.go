@@ -3,8 +3,6 @@ package methods
 import (
 	"fmt"
 
-	"github.com/gomlx/compute/dtypes"
-	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/job/rng"
@@ -54,29 +52,10 @@ func (Prompt) Trains(name string) (string, bool) { return headKey(name) }
 // NumVirtualTokens returns N.
 func (m Prompt) NumVirtualTokens() int { return m.N }
 
-// Input puts the prompt before the token embeddings of s, and extends the positions, the mask and the labels to match.
+// Input puts the prompt into the first N places of each text, which the layout has left for it.
 func (m Prompt) Input(p nn.Params, s nn.Sequence) nn.Sequence {
-	g := p.Graph()
-	b := s.X.Shape().Dim(0)
-	d := s.X.Shape().Dim(2)
-
-	prompt := m.rows(p, d, s.Encoder) // [N, d]
-	s.X = Concatenate([]*Node{BroadcastToDims(ExpandDims(prompt, 0), b, m.N, d), s.X}, 1)
-
-	positions := Iota(g, shapes.Make(dtypes.Int32, b, m.N), 1)
-	s.Positions = Concatenate([]*Node{positions, AddScalar(s.Positions, int32(m.N))}, 1)
-
-	s.Mask = m.prepend(1, s.Mask)
-	if s.Labels != nil && !s.Encoder {
-		s.Labels = m.prepend(nn.IgnoreIndex, s.Labels)
-	}
+	s.X = s.WithVirtualTokens(m.rows(p, s.X.Shape().Dim(2), s.Encoder))
 	return s
-}
-
-// prepend adds N columns at the start of x [B, T], and fills them with the given number.
-func (m Prompt) prepend(number int32, x *Node) *Node {
-	front := BroadcastToDims(Scalar(x.Graph(), dtypes.Int32, number), x.Shape().Dim(0), m.N)
-	return Concatenate([]*Node{front, x}, 1)
 }
 
 // rows returns the prompt [N, d].

@@ -10,6 +10,7 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/job/layout"
 	"carillon/job/rng"
 	"carillon/nn"
 	"carillon/objectives"
@@ -39,9 +40,10 @@ var lossTerms = []lossTerm{
 
 // terms holds the state of a session's auxiliary loss terms.
 type terms struct {
-	weights []float64   // the weight of each of lossTerms
-	shape   shard.Batch // the batch shape of a general text
-	base    *Session    // a session for the unmodified base model
+	weights   []float64    // the weight of each of lossTerms
+	shape     shard.Batch  // the batch shape of a general text
+	passShape layout.Shape // that of its pass, with the method's virtual tokens
+	base      *Session     // a session for the unmodified base model
 
 	// texts returns the general texts. The first call moves the base model to the device, and generates them.
 	texts func() ([]shard.Batch, error)
@@ -68,6 +70,7 @@ func (s *Session) addTerms(settings Settings) error {
 		shape:   generalShape(s.Context()),
 		base:    s.model.newSession(noMethod{}, baseTask, o),
 	}
+	t.passShape = s.task.rowsShape(t.shape, 1)
 	t.texts = sync.OnceValues(func() ([]shard.Batch, error) {
 		if err := s.model.moveFrozen(o.decls, baseTask.bf16); err != nil {
 			return nil, err
@@ -91,9 +94,7 @@ func (t *terms) keys() (keys []programKey) {
 
 	for i, weight := range t.weights {
 		if weight > 0 {
-			key := t.base.task.key(programKey{kind: gradients}, t.shape)
-			key.term = i + 1
-			keys = append(keys, key)
+			keys = append(keys, programKey{kind: gradients, Shape: t.passShape, term: i + 1})
 		}
 	}
 	return keys
@@ -134,13 +135,12 @@ func (b *Backward) openTerms(batch shard.Batch, random rng.Key) error {
 }
 
 func (b *Backward) openTerm(key programKey, text shard.Batch, baseLogits compute.Buffer, factor float32) error {
-	r, err := b.session.startBatch(key, text, dropoutInput(rng.Key{}))
+	r, err := b.session.startBatch(key, b.session.task.inRows(text), rng.Key{})
 	if err != nil {
 		return err
 	}
 
-	term := newBackward(r, b.scope)
-	b.terms = append(b.terms, term)
+	b.attach(r)
 
 	r.fixed = append(r.fixed, baseLogits)
 	return r.upload([]float32{factor}, shapes.Make(dtypes.Float32, 1))
@@ -149,7 +149,7 @@ func (b *Backward) openTerm(key programKey, text shard.Batch, baseLogits compute
 // logitsFor returns the base model's logits [B, T, V] for a batch. The buffer belongs to the given pass, and stays on
 // the device until that pass is closed.
 func (t *terms) logitsFor(owner *pass, in shard.Batch) (logits compute.Buffer, err error) {
-	err = t.base.runBatch(programKey{kind: allLogits}, in, make([]uint32, in.Rows), func(r *pass) error {
+	err = t.base.runBatch(programKey{kind: allLogits}, in, func(r *pass) error {
 		all, err := r.outputs()
 		if err != nil {
 			return err
@@ -166,13 +166,13 @@ func (t *terms) logitsFor(owner *pass, in shard.Batch) (logits compute.Buffer, e
 func (b *unitGraph) termLoss(p nn.Params, in runNodes) *Node {
 	s := b.session
 	key := b.key
-	x, seq := s.task.hidden(s.model.arch, p, in.inputs)
+	x, _ := s.task.hidden(s.model.arch, p, in.inputs)
 
 	// Prompt tuning puts virtual tokens before the text. Keep only the text's positions, to match the base model's logits.
-	text := AxisRange(x.Shape().Dim(1) - key.outputLen())
+	text := AxisRange(x.Shape().Dim(1) - s.task.textOutputs(key.programKey))
 	logits := s.model.arch.Logits(p, Slice(x, AxisRange(), text))
 	tokenLosses := lossTerms[key.term-1].loss(logits, in.baseLogits)
-	labels := Slice(s.task.head().predicted(seq, in.inputs), AxisRange(), text)
+	labels := Slice(in.output().Labels, AxisRange(), text)
 
 	return Mul(objectives.SumLabeled(tokenLosses, labels), Reshape(in.factor))
 }
@@ -183,7 +183,7 @@ func (m *Memory) addTerms(s *Session) {
 		var term Memory
 		term.measure(s, key)
 
-		logits := 4 * int64(key.outputLen()*s.model.config.Vocab)
+		logits := 4 * int64(s.task.textOutputs(key)*s.model.config.Vocab)
 		m.Activations += term.Activations + logits
 		m.Unfused += term.Unfused + logits
 		m.Kept += term.Kept + logits

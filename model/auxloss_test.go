@@ -98,7 +98,7 @@ func TestKLTermEqualsPyTorch(t *testing.T) {
 				override(t, &singleBucketLimit, 1)
 				override(t, &bucketSize, 1)
 				change = func(t *task) {
-					t.packed = true
+					t.reading.Separate = true
 					t.recomputeFrom = job.AllLengths
 				}
 			}

@@ -26,11 +26,14 @@ type Backward struct {
 	loss      float32                // the batch's loss, known after the first call of Next
 	dy        []compute.Buffer       // the gradient of the next unit's outputs; before Next, the last unit's inputs
 	pending   map[int][]packGradient // gradients of tied parameters that wait for an earlier unit, by pack index
+	rowWidth  int                    // the number of outputs of a row, after StartRows
 	downloads downloads              // the queued downloads of the loss and the gradients
 
 	// terms are further passes that run along with this one, and add to its gradient. They compute auxiliary losses,
-	// such as a KL penalty, or the remaining batches if StartRows was given several.
+	// such as a KL penalty, or the rest of a batch that exceeds the job's largest shape.
 	terms []*Backward
+	// first is the pass that has this one among its terms, or this one itself. Only its loss and its downloads are used.
+	first *Backward
 }
 
 // passScope says how much of the model a pass runs.
@@ -48,12 +51,7 @@ const (
 // Start runs the forward pass of a batch, and of any auxiliary losses, such as a KL penalty. dropout is the random key
 // for dropout. The zero key turns dropout off.
 func (s *Session) Start(in shard.Batch, dropout rng.Key) (*Backward, error) {
-	return s.start(in, dropout, wholeModel)
-}
-
-// start opens a pass with the given scope, and runs its forward half.
-func (s *Session) start(in shard.Batch, dropout rng.Key, scope passScope) (*Backward, error) {
-	b, err := s.open(in, dropout, scope)
+	b, err := s.Open(in, dropout)
 	if err != nil {
 		return nil, err
 	}
@@ -67,11 +65,16 @@ func (s *Session) start(in shard.Batch, dropout rng.Key, scope passScope) (*Back
 // Open prepares the pass of a batch without running it, so it reads no trainable parameter. The caller must
 // run Forward through the last bucket before it calls Next.
 func (s *Session) Open(in shard.Batch, dropout rng.Key) (*Backward, error) {
-	return s.open(in, dropout, wholeModel)
+	if err := s.checkInput(in); err != nil {
+		return nil, err
+	}
+	return s.open(in, s.inLists(in), dropout, wholeModel)
 }
 
-func (s *Session) open(in shard.Batch, dropout rng.Key, scope passScope) (*Backward, error) {
-	b, err := s.openTask(in, dropout, scope)
+// open is Open for a batch that is already arranged.
+func (s *Session) open(in shard.Batch, passes []arranged, dropout rng.Key, scope passScope) (*Backward, error) {
+	in.Task = s.task.name
+	b, err := s.openPasses(s.trainables, passes, dropout, in.Predicted())
 	if err != nil {
 		return nil, err
 	}
@@ -79,35 +82,64 @@ func (s *Session) open(in shard.Batch, dropout rng.Key, scope passScope) (*Backw
 	if err := b.openTerms(in, dropout); err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
+
+	for _, r := range b.all() {
+		r.scope = scope
+	}
 	return b, nil
 }
 
-// openTask prepares a pass without the auxiliary loss terms. The pass holds s.mu for reading until it is closed.
-func (s *Session) openTask(in shard.Batch, dropout rng.Key, scope passScope) (*Backward, error) {
-	if err := s.checkInput(in); err != nil {
-		return nil, err
-	}
-
+// openPasses prepares the passes of a batch with the given number of targets, without the auxiliary loss terms. The result holds s.mu
+// for reading until it is closed.
+func (s *Session) openPasses(trained *trainables, passes []arranged, dropout rng.Key, targets int64) (b *Backward, err error) {
 	s.mu.RLock()
-	r, err := s.startBatch(s.task.key(programKey{kind: gradients}, in), in, dropoutInput(dropout))
-	if err != nil {
-		s.mu.RUnlock()
-		return nil, err
+
+	for i, in := range passes {
+		r, err := s.startBatch(programKey{kind: gradients}, in, dropout)
+		switch {
+		case err != nil && b == nil:
+			s.mu.RUnlock()
+			return nil, err
+		case err != nil:
+			return nil, errors.Join(err, b.Close())
+		case b == nil:
+			b = newBackward(r)
+		default:
+			b.attach(r)
+		}
+
+		// Each pass numbers its dropout operations from a different start, so that it gets different random numbers.
+		r.site = uint32(i) << 16
+		r.trained = trained
 	}
 
-	return newBackward(r, scope), nil
+	if err := b.uploadBalances(targets); err != nil {
+		return nil, errors.Join(err, b.Close())
+	}
+	return b, nil
 }
 
-func newBackward(r *pass, scope passScope) *Backward {
-	r.scope = scope
-	return &Backward{
+func newBackward(r *pass) *Backward {
+	b := &Backward{
 		pass:      r,
 		at:        r.begin(),
 		buckets:   len(r.session.trainables.buckets),
 		pending:   map[int][]packGradient{},
 		downloads: downloads{model: r.session.model},
 	}
+	b.first = b
+	return b
 }
+
+// attach adds a pass to b.terms.
+func (b *Backward) attach(r *pass) {
+	term := newBackward(r)
+	term.first = b
+	b.terms = append(b.terms, term)
+}
+
+// all returns b and its terms.
+func (b *Backward) all() []*Backward { return append([]*Backward{b}, b.terms...) }
 
 // Forward continues the forward pass to the end of the given gradient bucket. The optimizer may still be updating later
 // buckets, but it must have finished this one. On a device it must also have finished the next one, whose weights are
@@ -118,7 +150,7 @@ func (b *Backward) Forward(bucket int) error {
 		end = buckets[bucket+1].unit
 	}
 
-	for _, r := range append([]*Backward{b}, b.terms...) {
+	for _, r := range b.all() {
 		if err := r.advance(&r.at, end); err != nil {
 			return err
 		}
@@ -144,7 +176,7 @@ func (b *Backward) Next(add func(at int, piece []float32)) (loss float32, err er
 
 // nextOfAll computes the next bucket's gradients for b and then for each of b.terms, and passes them to sink.
 func (b *Backward) nextOfAll(sink gradientSink) (loss float32, err error) {
-	for _, r := range append([]*Backward{b}, b.terms...) {
+	for _, r := range b.all() {
 		if err := r.next(sink); err != nil {
 			return b.loss, errors.Join(err, b.downloads.cancel())
 		}
@@ -227,7 +259,7 @@ func (b *Backward) backwardLast(x []compute.Buffer, sink gradientSink) error {
 	if reportsLoss {
 		for i := range result.losses {
 			loss := b.take(result.losses[i : i+1])[0]
-			if err := b.downloads.addScalar(&b.loss, loss); err != nil {
+			if err := b.first.downloads.addScalar(&b.first.loss, loss); err != nil {
 				return err
 			}
 		}
@@ -254,7 +286,7 @@ func (b *Backward) sumChunks(key unitKey, x []compute.Buffer) (chunkSums, error)
 	}
 
 	sums := chunkSums{gradients: zeros}
-	err = b.eachChunk(x, func() error {
+	err = b.eachChunk(func() error {
 		previous := sums.gradients
 		p, outputs, err := b.execute(key, b.site, values[compute.Buffer]{in: x, dy: previous})
 		if err != nil {

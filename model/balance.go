@@ -3,6 +3,7 @@ package model
 import (
 	"cmp"
 	"errors"
+	"slices"
 
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
@@ -39,6 +40,24 @@ func balanceWeight(settings Settings, traits nn.Traits) (float64, error) {
 // balances reports whether the programs of a pass take the weight of the load-balancing loss.
 func (t task) balances(key programKey) bool {
 	return t.balance > 0 && key.kind == gradients && key.term == 0
+}
+
+// uploadBalances divides a lane's targets among its passes, by their tokens.
+func (b *Backward) uploadBalances(targets int64) error {
+	var tokens []int
+	total := 0
+	for _, r := range b.all() {
+		n := len(slices.Concat(r.input.Input.Places...))
+		tokens = append(tokens, n)
+		total += n
+	}
+
+	for i, r := range b.all() {
+		if err := r.uploadBalance(float64(targets) * float64(tokens[i]) / float64(max(1, total))); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // uploadBalance adds or replaces that input, if the pass has it.

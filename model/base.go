@@ -99,5 +99,5 @@ func (b baseValues) run(kind programKind, ids []int32, use func(*pass) error) er
 	}
 
 	in := shard.Batch{Rows: 1, Len: len(ids), Tokens: ids, Mask: slices.Repeat([]int32{1}, len(ids))}
-	return errors.Join(s.runBatch(programKey{kind: kind}, in, []uint32{0}, use), s.Close())
+	return errors.Join(s.runBatch(programKey{kind: kind}, in, use), s.Close())
 }

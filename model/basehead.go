@@ -72,7 +72,7 @@ func (m *Model) classifierFor(t task, settings Settings) (*sentence.Classifier, 
 // vectorWidth returns the length of a row's embedding, given the hidden size of the transformer. For a row with a pair
 // of texts, it returns the length of their combined features: both embeddings, their difference and their cosine.
 func (t task) vectorWidth(transformer int) int {
-	if t.packed {
+	if t.pairs {
 		return sentence.PairWidth(t.modules.Width(transformer))
 	}
 	return t.modules.Width(transformer)

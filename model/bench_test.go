@@ -45,7 +45,7 @@ func randomModel(t testing.TB, be *backend.Backend, s size) *Model {
 
 // randomInput returns a batch of random tokens, all with labels.
 func randomInput(s *Session, rows, length int) shard.Batch {
-	in := testBatch{s, rng.NewKey(3, rng.ForFingerprint), rows, 0}.input(length)
+	in := testBatch{session: s, key: rng.NewKey(3, rng.ForFingerprint)}.input(s.shapeOf(rows, length, 0))
 	for i := range in.Tokens {
 		in.Tokens[i] = int32(rng.NewKey(2, rng.ForFingerprint).Uint32(uint64(i)) % uint32(s.model.config.Vocab))
 		in.Labels[i] = in.Tokens[i]

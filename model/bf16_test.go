@@ -114,7 +114,7 @@ func TestBF16GradientsHaveNoFloat32Product(t *testing.T) {
 	s := startTask(t, openModel(t, backendtest.FakeGPUOnGo(t, 0), "llama"), methods.Full{}, task{name: tasks.CausalLM, bf16: true})
 
 	products := map[dtypes.DType]int{}
-	dryRun{s, programKey{kind: gradients, rows: 1, len: 8}}.eachProgram(func(p builtProgram) {
+	dryRun{session: s, key: programKey{kind: gradients, Shape: s.shapeOf(1, 8, 0)}}.eachProgram(func(p builtProgram) {
 		for _, n := range cost.Needed(p.graph.Nodes(), p.outputs) {
 			if n.Type() == graph.NodeTypeDotGeneral {
 				products[n.Inputs()[0].DType()]++

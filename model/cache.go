@@ -84,7 +84,7 @@ func (m *Model) isRecurrent(layer int) bool {
 //
 // The prefill, which reads the prompts, creates the cache. It pads self-attention to the cache's capacity (key.slots
 // tokens), and repeats all rows for each beam. Other programs omit cross-attention, which never changes.
-func cacheNodes(key programKey, cache *nn.KVCache) (all []*Node) {
+func (t task) cacheNodes(key programKey, cache *nn.KVCache) (all []*Node) {
 	switch {
 	case cache == nil:
 		return nil
@@ -93,7 +93,7 @@ func cacheNodes(key programKey, cache *nn.KVCache) (all []*Node) {
 	}
 
 	for _, x := range cache.SelfAttention {
-		all = append(all, repeatRows(nn.PadZeros(x, tokenAxis, 0, key.slots-key.outputLen()), key.beams))
+		all = append(all, repeatRows(nn.PadZeros(x, tokenAxis, 0, key.slots-t.textOutputs(key)), key.beams))
 	}
 	for _, x := range slices.Concat(cache.CrossAttention, cache.Recurrent) {
 		all = append(all, repeatRows(x, key.beams))
@@ -117,20 +117,18 @@ func repeatRows(x *Node, n int) *Node {
 // stepHidden returns the hidden states [B, 1, d] of a generation step's tokens.
 func (t task) stepHidden(arch families.Architecture, p nn.Params, in runNodes) *Node {
 	token := ExpandDims(in.stepInput(stepToken), 1)
-	position := ExpandDims(in.stepInput(stepPosition), 1)
+
+	var s nn.Sequence
+	s.Tokens = token
 	if t.isEncoderDecoder {
-		return arch.(families.EncoderDecoder).Decode(p, token, nil, nn.Sequence{Mask: in.mask})
+		return arch.(families.EncoderDecoder).Decode(p, s, in.input, nil)
 	}
 
-	s := nn.Sequence{X: arch.Embed(p, token), Tokens: token, Positions: position, Mask: OnesLike(token)}
-	s = nn.ChangeInputs(p, s)
-
-	// Drop the virtual tokens that the method has prepended, because the KV cache already holds them.
-	virtual := s.X.Shape().Dim(1) - 1
-	s.X = Slice(s.X, AxisRange(), AxisRange(virtual))
-	s.Positions = Slice(s.Positions, AxisRange(), AxisRange(virtual))
-	s.Mask = nil
-	return arch.Hidden(p, s)
+	// The KV cache already holds the virtual tokens.
+	s.X = arch.Embed(p, token)
+	s.Depths = AddScalar(ExpandDims(in.stepInput(stepPosition), 1), int32(t.reading.Virtual))
+	s.Positions = s.Depths
+	return arch.Hidden(p, nn.ChangeInputs(p, s))
 }
 
 // growCache enlarges the KV cache of self-attention to the next power of two, if the newest tokens do not fit.

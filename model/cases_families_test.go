@@ -79,7 +79,7 @@ type meanAsLogits struct{ families.Architecture }
 func (a meanAsLogits) Classes() []string  { return make([]string, a.Describe().Width) }
 func (meanAsLogits) HeadTask() tasks.Task { return tasks.SeqCls }
 func (meanAsLogits) Score(_ nn.Params, x *graph.Node, s nn.Sequence, _ int) *graph.Node {
-	return nn.Poolings["mean"](x, s.Mask)
+	return nn.Poolings["mean"](x, s)
 }
 
 // fixture opens a case, and renames its tensors to the model's parameter names.
@@ -151,7 +151,7 @@ func checkFamily(t *testing.T, be *backend.Backend, name string) {
 
 	// No state leaks between packed examples, and recomputed blocks lose no gradient of shared keys and values.
 	c.config.Context = in.Rows * in.Len // positions start again in each segment
-	recomputing := task{name: tasks.CausalLM, packed: true, recomputeFrom: job.AllLengths}
+	recomputing := task{name: tasks.CausalLM, reading: packedTask.reading, recomputeFrom: job.AllLengths}
 	checkGradient(t, startTask(t, c.Model, methods.Full{}, recomputing), packRows(in), base)
 }
 

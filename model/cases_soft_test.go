@@ -6,6 +6,7 @@ import (
 
 	"carillon/backend/backendtest"
 	"carillon/job"
+	"carillon/shard"
 )
 
 // prompt returns a case with 5 virtual tokens, prefix and projection return cases with 4.
@@ -55,7 +56,7 @@ var softCases = []refCase{
 func TestVirtualTokensShortenTheContext(t *testing.T) {
 	for _, c := range []refCase{prompt("gpt2"), prefix("gpt2")} {
 		s := c.start(t, openModel(t, backendtest.Go(t), c.model), openFixture(t, c.model+"/"+c.name))
-		_, err := s.fingerprint(1, []int{61}, 0, 1, 1)
+		_, _, err := s.Loss(shard.PadInputs(nil, 1, 61), nil)
 		if err == nil || !strings.Contains(err.Error(), "virtual tokens exceed the model's context of 64") {
 			t.Errorf("%s: 61 tokens: %v", c.name, err)
 		}

@@ -82,7 +82,7 @@ func cases() []refCase {
 }
 
 var gptCases = []refCase{
-	full("gpt2", "base"), full("gpt2", "base-left"), full("gpt2", "full"), full("gpt2", "base").from("gpt2-bare"),
+	full("gpt2", "base"), full("gpt2", "full"), full("gpt2", "base").from("gpt2-bare"),
 	full("gpt2", "base").from("gpt2-sharded"), full("gpt2-cls", "base"),
 }
 

@@ -16,7 +16,6 @@ import (
 	"carillon/model/devicequant"
 	"carillon/model/devicestate"
 	"carillon/nn"
-	"carillon/shard"
 )
 
 // This file contains the parts of a session that apply only to a device with its own memory.
@@ -154,21 +153,6 @@ func (m *Model) checkDevice(t task, o outline) error {
 	case t.bf16 && !backend.IsDevice(m.backendKind):
 		return fmt.Errorf("bf16 is true, and the backend is %s; use %s or %s: bf16 is slower elsewhere",
 			m.backendKind, backend.CUDA, backend.TPU)
-	}
-	return nil
-}
-
-// checkPadding requires right padding if flash attention is on, because flash attention cannot mask other padding.
-func (t task) checkPadding(in shard.Batch) error {
-	if !t.flash {
-		return nil
-	}
-
-	for i := 1; i < len(in.Mask); i++ {
-		followsPadding := i%in.Len > 0 && in.Mask[i-1] == 0
-		if followsPadding && in.Mask[i] != 0 {
-			return fmt.Errorf("row %d has padding before token %d; flash_attention needs it on the right", i/in.Len, i%in.Len)
-		}
 	}
 	return nil
 }

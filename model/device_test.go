@@ -19,6 +19,7 @@ import (
 	"carillon/internal/testtool"
 	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
+	"carillon/job/layout"
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/methods"
@@ -54,7 +55,7 @@ func laneSums(t *testing.T, s *Session, onHost bool) (all []int32) {
 	noise := []rng.Key{{1, 2}, {3, 4}, {5, 6}}
 	var lanes []*Backward
 	for _, key := range noise {
-		b, err := s.Start(testBatch{s, key, 2, 4}.input(4), key)
+		b, err := s.Start(testBatch{session: s, key: key}.input(s.shapeOf(2, 4, 4)), key)
 		check(t, err)
 		defer func() { check(t, b.Close()) }()
 		lanes = append(lanes, b)
@@ -220,7 +221,7 @@ func TestFlashAttentionIsNearTheReference(t *testing.T) {
 			for _, flash := range []bool{false, true} {
 				s := startTask(t, m, methods.Full{}, task{name: tasks.CausalLM, bf16: true, flash: flash})
 				grads[flash] = make([]float32, s.Size())
-				padded := testBatch{s, rng.Key{1}, 3, 0}.input(12)
+				padded := testBatch{session: s, key: rng.Key{1}}.input(s.shapeOf(3, 12, 0))
 				_, err := s.Gradient(padded, rng.Key{}, grads[flash])
 				check(t, err)
 			}
@@ -239,10 +240,6 @@ func TestFlashAttentionIsRefusedWhereItCannotApply(t *testing.T) {
 		spec  Settings
 	}{
 		"only for decoder-only": {openModel(t, be, "bert-mlm"), Settings{Method: "full"}},
-		"sample_packing": {modelOf(t, be, deepLlama), Settings{
-			Tokenization: job.Tokenization{SamplePacking: true},
-			Tuning:       job.Tuning{Method: "full"},
-		}},
 		"method prefix": {modelOf(t, be, deepLlama), Settings{
 			Tuning: job.Tuning{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 2}},
 		}},
@@ -251,7 +248,7 @@ func TestFlashAttentionIsRefusedWhereItCannotApply(t *testing.T) {
 		}},
 	} {
 		tt.spec.BF16 = new(true)
-		tt.spec.FlashAttention = true
+		tt.spec.FlashAttention = new(true)
 		if _, err := tt.model.NewSession(tt.spec); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v, want %q", err, want)
 		}
@@ -301,7 +298,7 @@ func TestALaneOfLoRAIsOneDownload(t *testing.T) {
 		check(t, s.Upload(disturbed(s, rng.Key{7})))
 
 		g := make([]float32, s.Size())
-		loss, err := s.Gradient(testBatch{s, rng.Key{1}, 2, 4}.input(4), rng.Key{}, g)
+		loss, err := s.Gradient(testBatch{session: s, key: rng.Key{1}}.input(s.shapeOf(2, 4, 4)), rng.Key{}, g)
 		check(t, err)
 		return loss, g
 	}
@@ -358,7 +355,7 @@ func TestDevicesShareTheHostsWork(t *testing.T) {
 	check(t, os.RemoveAll(dir))
 	second, err := models[1].NewSessionBeside(first, spec)
 	check(t, err)
-	if sums, errs := Fingerprints([]*Session{first, second}, 2, []int{4}, 0, 1, 1); errors.Join(errs...) != nil || sums[0] != sums[1] {
+	if sums, errs := Fingerprints([]*Session{first, second}, []layout.Shape{first.shapeOf(2, 4, 0)}, 1, 1); errors.Join(errs...) != nil || sums[0] != sums[1] {
 		t.Errorf("fingerprints %x, errors %v", sums, errs)
 	}
 }
@@ -412,7 +409,7 @@ func TestALossIsSummedAgainIfItsDonatedSumIsLost_XLA(t *testing.T) {
 
 		gradients[i] = make([]float32, s.Size())
 		var err error
-		losses[i], err = s.Gradient(testBatch{s, rng.Key{1}, 2, 4}.input(4), rng.Key{}, gradients[i])
+		losses[i], err = s.Gradient(testBatch{session: s, key: rng.Key{1}}.input(s.shapeOf(2, 4, 4)), rng.Key{}, gradients[i])
 		if err != nil || countdown >= 0 {
 			t.Fatalf("error %v; %d more programs should have had a donated input", err, countdown)
 		}

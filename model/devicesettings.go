@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"slices"
 
 	"carillon/backend"
@@ -8,11 +9,14 @@ import (
 	"carillon/job"
 )
 
-// DeviceSettings returns the precision and the gradient checkpointing that a session uses: the recipe's, or else s.DeviceDefaults.
+// DeviceSettings returns the settings that a session uses: the recipe's, or else s.DeviceDefaults.
 func (s Settings) DeviceSettings() job.DeviceSettings {
 	d := s.DeviceDefaults
 
-	d.BF16 = d.BF16 || s.FlashAttention
+	if s.FlashAttention != nil {
+		d.FlashAttention = *s.FlashAttention
+	}
+	d.BF16 = d.BF16 || d.FlashAttention
 	if s.BF16 != nil {
 		d.BF16 = *s.BF16
 	}
@@ -35,10 +39,19 @@ func (s Settings) DeviceSettings() job.DeviceSettings {
 func (s Settings) ForBackend(c backend.Choice, recorded *job.DeviceSettings) (_ Settings, err error) {
 	if recorded != nil && backend.IsDevice(c.Kind) && (c.HasBF16() || !recorded.BF16) {
 		s.DeviceDefaults = *recorded
+		s.DeviceDefaults.FlashAttention = recorded.FlashAttention && c.HasFlashAttention()
 		return s, nil
 	}
 
 	s.DeviceDefaults = job.DeviceSettings{BF16: c.HasBF16() && !s.Mixed}
+	if c.HasFlashAttention() && s.spec().WantsFlashAttention(nil) {
+		facts, err := inspectWith(s, c.Kind, func(*Session) error { return nil })
+		if err != nil {
+			return s, err
+		}
+		s.DeviceDefaults.FlashAttention = facts.FlashObstacle == ""
+	}
+
 	if s.GradientCheckpointing == nil && c.NominalMemory > 0 {
 		usable := int64(backend.UsableMemory(float64(c.NominalMemory)))
 		s.DeviceDefaults.GradientCheckpointingFrom, err = s.shortestOffloadedLength(c.Kind, usable)
@@ -51,12 +64,12 @@ func (s Settings) ForBackend(c backend.Choice, recorded *job.DeviceSettings) (_ 
 // back. In float32 it can be a little slower, but the host then needs no memory for them.
 func (s Settings) shortestOffloadedLength(kind string, deviceMemory int64) (shortest int, _ error) {
 	_, err := inspectWith(s, kind, func(session *Session) error {
-		for _, length := range slices.Backward(slices.Sorted(slices.Values(s.Passes().Lengths))) {
-			m, err := session.memoryAt(s, length)
+		for _, shape := range slices.Backward(session.shapesOf(s)) {
+			m, err := session.memoryAt(s, shape)
 			if err != nil || m.StepPeakOn(s, s.Lanes, deviceMemory, 0).Total() <= offload.Budget(deviceMemory) {
 				return err
 			}
-			shortest = length
+			shortest = min(cmp.Or(shortest, shape.Tokens), shape.Tokens)
 		}
 
 		shortest = job.AllLengths

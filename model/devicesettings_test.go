@@ -5,6 +5,8 @@ import (
 
 	"carillon/backend"
 	"carillon/job"
+	"carillon/job/layout"
+	"carillon/job/tasks"
 )
 
 func TestUnsetKeysFollowTheKindOfDevice(t *testing.T) {
@@ -40,7 +42,7 @@ func TestUnsetKeysFollowTheKindOfDevice(t *testing.T) {
 		"L4":                 {on: l4, want: "bf16"},
 		"T4":                 {on: gpu("Tesla T4", 16e9), want: "float32"},
 		"mixed":              {on: l4, mixed: true, want: "float32"},
-		"short rows fit":     {on: gpu("Tesla T4", small), want: "float32, gradient checkpointing from 32 tokens"},
+		"short rows fit":     {on: gpu("Tesla T4", small), want: "float32, gradient checkpointing from 512 tokens"},
 		"nothing fits":       {on: gpu("NVIDIA L4", 100), want: "bf16, gradient checkpointing"},
 		"the recipe says no": {on: gpu("NVIDIA L4", 100), bf16: new(false), checkpointing: new(false), want: "float32"},
 		"resumed as mixed":   {on: l4, mixed: true, recorded: recorded, want: recorded.String()},
@@ -54,6 +56,41 @@ func TestUnsetKeysFollowTheKindOfDevice(t *testing.T) {
 		s, err := s.ForBackend(tt.on, tt.recorded)
 		if got := s.DeviceSettings().String(); got != tt.want || err != nil {
 			t.Errorf("%s: %q, %v; want %q", name, got, err, tt.want)
+		}
+	}
+}
+
+func TestFlashAttentionFollowsTheDevicesTest(t *testing.T) {
+	passed := backend.Choice{Kind: backend.CUDA, Capability: 9, FlashPassed: true}
+	failed := backend.Choice{Kind: backend.CUDA, Capability: 9}
+	with := &job.DeviceSettings{BF16: true, FlashAttention: true}
+	without := &job.DeviceSettings{BF16: true}
+
+	for name, tt := range map[string]struct {
+		on       backend.Choice
+		method   string
+		tokens   int
+		recorded *job.DeviceSettings
+		want     bool
+	}{
+		"a new job":           {on: passed, method: "full", tokens: 512, want: true},
+		"it fails":            {on: failed, method: "full", tokens: 512},
+		"short lanes":         {on: passed, method: "full", tokens: 256},
+		"prefix tuning":       {on: passed, method: "prefix", tokens: 512},
+		"resumed":             {on: passed, method: "full", tokens: 512, recorded: with, want: true},
+		"resumed without it":  {on: passed, method: "full", tokens: 512, recorded: without},
+		"resumed, and failed": {on: failed, method: "full", tokens: 512, recorded: with},
+	} {
+		var s Settings
+		s.BaseModel = "testdata/llama"
+		s.TaskType = tasks.CausalLM
+		s.Method = tt.method
+		s.Prefix = &job.Prefix{NumVirtualTokens: 3}
+		s.Layout = layout.Plan{Sizes: []layout.Size{{Tokens: tt.tokens}}, Longest: layout.Size{Tokens: 32}, Examples: 16, Texts: 16}
+
+		s, err := s.ForBackend(tt.on, tt.recorded)
+		if got := s.DeviceSettings().FlashAttention; got != tt.want || err != nil {
+			t.Errorf("%s: flash attention is %v, %v; want %v", name, got, err, tt.want)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/job/layout"
 	"carillon/nn"
 	"carillon/objectives"
 )
@@ -63,7 +64,7 @@ func (s *Session) runHead(k programKind, states []float32, labels []int32, other
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 
-	r := s.newPass(programKey{kind: k, rows: driftTokens, len: 1})
+	r := s.newPass(programKey{kind: k, Shape: layout.Shape{Rows: driftTokens}})
 	defer func() { err = errors.Join(err, r.close()) }()
 
 	err = errors.Join(
@@ -84,10 +85,11 @@ func (s *Session) runHead(k programKind, states []float32, labels []int32, other
 
 // driftNode returns the three fields of Drift as a vector, for logits [n, V].
 func driftNode(logits *Node, in runNodes) *Node {
+	labels := in.input.Labels
 	sums := []*Node{
-		objectives.CrossEntropy(logits, in.labels, nil),
-		objectives.CrossEntropy(in.baseLogits, in.labels, nil),
-		objectives.SumLabeled(objectives.KL(logits, in.baseLogits), in.labels),
+		objectives.CrossEntropy(logits, labels, nil),
+		objectives.CrossEntropy(in.baseLogits, labels, nil),
+		objectives.SumLabeled(objectives.KL(logits, in.baseLogits), labels),
 	}
 	return Stack(sums, 0)
 }

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/zeebo/xxh3"
 
+	"carillon/job/layout"
 	"carillon/model/cost"
 	"carillon/model/precision"
 	"carillon/nn"
@@ -19,6 +21,7 @@ import (
 type dryRun struct {
 	session *Session
 	key     programKey
+	labels  int // the tokens that have a label
 }
 
 // builtProgram is the graph of one unit's forward pass or gradient.
@@ -159,16 +162,11 @@ func (d dryRun) buildLastUnit(in []shapes.Shape, fn func(builtProgram)) {
 		return
 	}
 
-	chunks := 1
-	if len(in) > 0 {
-		chunks, _ = s.lossChunks(d.key, u, in[0])
-	}
-
 	key := unitKey{programKey: d.key, Unit: u, gradient: true, wanted: s.units.wanted(u, len(in))}
 	gradient, _, _ := d.build(key, values[shapes.Shape]{in: in, dy: s.sumShapes(key, in)})
 	defer gradient.graph.Finalize()
 
-	gradient.runs = chunks
+	gradient.runs = s.chunks(d.key, d.labels)
 	fn(gradient)
 }
 
@@ -197,14 +195,16 @@ func (d dryRun) build(key unitKey, v values[shapes.Shape]) (built builtProgram, 
 	return built, outputShapes[:p.outputs:p.outputs], outputShapes[p.outputs+p.cached:]
 }
 
-// LaneCosts returns the cost of one lane's gradient on a kind of backend, for each length to which the job pads its
-// rows. It only analyzes the graphs: nothing is compiled, and the weights may be missing.
-func LaneCosts(kind string, settings Settings) (map[int]cost.Lane, error) {
-	lanes := map[int]cost.Lane{}
-	_, err := inspectWith(settings, kind, func(s *Session) error {
+// LaneCosts returns the cost of one lane's gradient on a kind of backend, for each of the job's shapes. loads has the mean work of
+// the lanes of each shape. Where that is missing, the lane is full, and all its tokens have a label.
+//
+// It only analyzes the graphs: nothing is compiled, and the weights may be missing.
+func LaneCosts(kind string, settings Settings, loads map[int]layout.Load) (lanes []cost.Lane, err error) {
+	_, err = inspectWith(settings, kind, func(s *Session) error {
 		return try(func() error {
-			for _, length := range settings.Passes().Lengths {
-				lanes[length] = s.laneCost(s.batchKey(settings, length))
+			for i, shape := range s.shapesOf(settings) {
+				full := layout.Load{Labels: shape.Outputs(), Pairs: shape.Tokens * cmp.Or(shape.Longest.Tokens, shape.Tokens)}
+				lanes = append(lanes, s.laneCost(shape, cmp.Or(loads[i], full)))
 			}
 			return nil
 		})
@@ -212,7 +212,20 @@ func LaneCosts(kind string, settings Settings) (map[int]cost.Lane, error) {
 	return lanes, err
 }
 
-func (s *Session) laneCost(batch programKey) cost.Lane {
+// usedShare returns the share of its slots' scores that flash attention computes for a load. It skips the rest of each slot.
+func usedShare(shape layout.Shape, load layout.Load) float64 {
+	pairs := 0
+	for _, slots := range shape.Input().Slots {
+		pairs += slots.Rows * slots.Len * slots.Len
+	}
+
+	if pairs == 0 {
+		return 1
+	}
+	return min(1, float64(load.Pairs)/float64(pairs))
+}
+
+func (s *Session) laneCost(shape layout.Shape, load layout.Load) cost.Lane {
 	t := s.trainables
 	lane := cost.Lane{Buckets: make([]cost.Bucket, len(t.buckets))}
 
@@ -233,7 +246,7 @@ func (s *Session) laneCost(batch programKey) cost.Lane {
 	kernels := map[*Graph][]cost.Kernel{}
 	addProgram := func(p builtProgram) {
 		if !p.repeats {
-			kernels[p.graph] = cost.Kernels(p.outputs)
+			kernels[p.graph] = cost.WithLessAttention(cost.Kernels(p.outputs), usedShare(shape, load))
 		}
 
 		work := &bucketOf(p.unit).Forward
@@ -248,18 +261,22 @@ func (s *Session) laneCost(batch programKey) cost.Lane {
 		}
 	}
 
-	for _, key := range append([]programKey{batch}, s.terms.keys()...) {
-		lane.Saved += dryRun{session: s, key: key}.eachProgram(addProgram)
+	for _, key := range append([]programKey{{kind: gradients, Shape: shape}}, s.terms.keys()...) {
+		lane.Saved += dryRun{session: s, key: key, labels: load.Labels}.eachProgram(addProgram)
 	}
 	return lane
 }
 
 // Kernels returns the kernels of a lane with the job's longest batch.
 func Kernels(kind string, settings Settings) (all []cost.Kernel, err error) {
-	lanes, err := LaneCosts(kind, settings)
-	for _, b := range lanes[slices.Max(settings.Passes().Lengths)].Buckets {
+	lanes, err := LaneCosts(kind, settings, nil)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, b := range lanes[len(lanes)-1].Buckets {
 		all = append(all, b.Forward.Kernels...)
 		all = append(all, b.Backward.Kernels...)
 	}
-	return all, err
+	return all, nil
 }

@@ -60,7 +60,8 @@ func (m *Model) frozenSession(modules sentence.Modules, pairs bool) (*Session, e
 	t := task{name: tasks.MaskedLM}.forArchitecture(m.arch)
 	t.isEncoderDecoder = false
 	t.modules = modules
-	t.packed = pairs
+	t.pairs = pairs
+	t.reading.Separate = pairs
 
 	o, err := outlineOfGraph(m.compute, noMethod{}, t, func(p nn.Params, in inputs) { t.vectors(m.arch, p, in) })
 	if err != nil {
@@ -72,11 +73,19 @@ func (m *Model) frozenSession(modules sentence.Modules, pairs bool) (*Session, e
 // vectors applies the task's modules, such as pooling, to the last hidden states.
 func (t task) vectors(arch families.Architecture, p nn.Params, in inputs) *Node {
 	x, s := t.hidden(arch, p, in)
+	return t.pool(p, x, s)
+}
+
+// pool returns the vector of each text, or the features of each pair.
+func (t task) pool(p nn.Params, x *Node, s nn.Sequence) *Node {
+	if t.pairs {
+		return t.modules.ApplyToPairs(p, x, s)
+	}
 	return t.modules.Apply(p, x, s)
 }
 
 // Features returns the vectors [Rows, Width] of a batch's texts. It reads only Tokens and
-// Mask. Pooling cls needs padding on the right.
+// Mask.
 func (e *Encoder) Features(in shard.Batch) ([]float32, error) { return e.FeaturesYielding(in, nil) }
 
 // FeaturesYielding works like Features, but calls yield before each transformer block, so that other work can run

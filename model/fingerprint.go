@@ -10,6 +10,7 @@ import (
 
 	"carillon/internal/floatbytes"
 	"carillon/internal/parallel"
+	"carillon/job/layout"
 	"carillon/job/rng"
 	"carillon/nn"
 	"carillon/shard"
@@ -18,13 +19,13 @@ import (
 // Fingerprints returns a hash of what each session's device computes, and an error for each session. Nodes with equal
 // fingerprints can train together. The sessions must share their parameters (NewSessionBeside). They run concurrently.
 //
-// A fingerprint is the SHA-256 of the losses and gradients of a test batch of each length, computed with nonzero
-// trainable parameters derived from seed. target is the length of the decoder's rows, if there is a decoder.
+// A fingerprint is the SHA-256 of the losses and gradients of a test batch of each shape, computed with nonzero
+// trainable parameters derived from seed.
 //
-// As a side effect, the programs for all lengths are compiled. The workers argument limits how many compile in
+// As a side effect, the programs for all shapes are compiled. The workers argument limits how many compile in
 // parallel. Afterwards the trainable parameters are reset to their initial values.
-func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint64, workers int) ([][sha256.Size]byte, []error) {
-	key := rng.NewKey(seed, rng.ForFingerprint, uint64(rows))
+func Fingerprints(all []*Session, shapes []layout.Shape, seed uint64, workers int) ([][sha256.Size]byte, []error) {
+	key := rng.NewKey(seed, rng.ForFingerprint)
 	sums := make([][sha256.Size]byte, len(all))
 	errs := make([]error, len(all))
 
@@ -42,8 +43,8 @@ func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint
 			continue
 		}
 
-		test := testBatch{session: s, key: key, rows: rows, target: target}
-		devices.Go(func() { sums[i], errs[i] = test.hashGradients(lengths, workers) })
+		test := testBatch{session: s, key: key}
+		devices.Go(func() { sums[i], errs[i] = test.hashGradients(shapes, workers) })
 	}
 	devices.Wait()
 
@@ -60,20 +61,18 @@ func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint
 type testBatch struct {
 	session *Session
 	key     rng.Key
-	rows    int
-	target  int // the length of the decoder's rows
 }
 
-// hashGradients hashes the gradients of a batch of each length. If the job samples answers, as GRPO does, it also
+// hashGradients hashes the gradients of a batch of each shape. If the job samples answers, as GRPO does, it also
 // hashes the outputs of the sampling programs.
-func (t testBatch) hashGradients(lengths []int, workers int) (sum [sha256.Size]byte, err error) {
+func (t testBatch) hashGradients(shapes []layout.Shape, workers int) (sum [sha256.Size]byte, err error) {
 	samplings := t.session.task.samplings
-	sums := make([][]byte, len(lengths)+len(samplings))
+	sums := make([][]byte, len(shapes)+len(samplings))
 	err = parallel.Each(len(sums), workers, func(i int) (err error) {
-		if i < len(lengths) {
-			sums[i], err = t.hashGradient(t.input(lengths[i]))
+		if i < len(shapes) {
+			sums[i], err = t.hashGradient(shapes[i])
 		} else {
-			sums[i], err = t.session.hashSampling(samplings[i-len(lengths)])
+			sums[i], err = t.session.hashSampling(samplings[i-len(shapes)])
 		}
 		return err
 	})
@@ -93,10 +92,19 @@ func (t testBatch) hashGradients(lengths []int, workers int) (sum [sha256.Size]b
 
 // hashGradient hashes the gradient and the loss of a batch. It runs each distinct program once, and skips the
 // blocks that repeat a program.
-func (t testBatch) hashGradient(in shard.Batch) ([]byte, error) {
-	b, err := t.session.start(in, t.key, eachProgramOnce)
+func (t testBatch) hashGradient(shape layout.Shape) ([]byte, error) {
+	s := t.session
+	in := t.input(shape)
+	if err := s.checkInput(in); err != nil {
+		return nil, err
+	}
+
+	b, err := s.open(in, []arranged{s.task.inShape(shape, in)}, t.key, eachProgramOnce)
 	if err != nil {
 		return nil, err
+	}
+	if err := b.runForward(); err != nil {
+		return nil, errors.Join(err, b.Close())
 	}
 
 	h := sha256.New()
@@ -134,62 +142,91 @@ func perturb(flat []float32, key rng.Key) {
 	})
 }
 
-// input returns a batch of random rows with different amounts of padding. The first half of each row has no
-// loss. With sample packing, the two halves are separate examples. A row that exceeds the context has as many as it needs.
-func (t testBatch) input(length int) shard.Batch {
-	key := t.key
-	rows := t.rows
-	n := rows * length
-	in := shard.Batch{Rows: rows, Len: length, Tokens: make([]int32, n), Labels: make([]int32, n), Mask: make([]int32, n)}
+// Shapes returns the shapes of the job's lanes.
+func (s *Session) Shapes() []layout.Shape { return s.task.plan.Shapes() }
 
-	for i := range n {
-		row := i / length
-		at := i % length
-		in.Labels[i] = nn.IgnoreIndex
+// input returns a batch of random rows of different lengths, which fills most of a shape. All rows begin alike, and the first half of
+// each has no loss.
+func (t testBatch) input(shape layout.Shape) shard.Batch {
+	task := t.session.task
+	sizes := t.rowSizes(shape)
+	in := shard.Batch{Rows: len(sizes), Real: len(sizes), Len: sizes[0].Tokens, TargetLen: sizes[0].Targets}
+	in.Tokens = make([]int32, in.Rows*in.Len)
+	in.Mask = make([]int32, in.Rows*in.Len)
+	in.Labels = slices.Repeat([]int32{nn.IgnoreIndex}, in.Rows*in.Len)
 
-		isPadding := at > 1 && at >= length-row%4
-		if isPadding {
-			continue
+	for row, size := range sizes {
+		for at := range size.Tokens {
+			i := row*in.Len + at
+			isSecondHalf := at >= size.Tokens/2
+
+			in.Mask[i] = 1
+			in.Tokens[i] = t.token(1, i)
+			if at < size.Tokens/4 {
+				in.Tokens[i] = in.Tokens[at]
+			}
+			if isSecondHalf {
+				in.Labels[i] = in.Tokens[i]
+			}
+			if isSecondHalf && task.pairs {
+				in.Mask[i] = 2
+			}
 		}
 
-		in.Mask[i] = 1
-		in.Tokens[i] = int32(key.Uint32(1<<32|uint64(i)) % uint32(t.session.model.config.Vocab))
-		if at >= length/2 {
-			in.Labels[i] = in.Tokens[i]
-		}
-		if t.session.task.packed && at >= length/2 {
-			in.Mask[i] = 2
-		}
-		if context := t.session.Context(); length > context {
-			in.Mask[i] = int32(1 + at/context)
+		for at := range in.TargetLen {
+			id := t.token(3, row*in.TargetLen+at)
+			in.DecoderTokens = append(in.DecoderTokens, id)
+			if at < size.Targets/2 || at >= size.Targets {
+				id = nn.IgnoreIndex
+			}
+			in.Targets = append(in.Targets, id)
 		}
 	}
 
-	if t.session.task.isEncoderDecoder {
-		t.addDecoder(&in)
-		return in
+	if randomTargets := task.head().randomTargets; randomTargets != nil {
+		randomTargets(task, &in, t.key)
 	}
-	if randomTargets := t.session.task.head().randomTargets; randomTargets != nil {
-		randomTargets(t.session.task, &in, key)
-	}
-
 	return in
 }
 
-// addDecoder adds random decoder tokens. The first half of each row has no loss.
-func (t testBatch) addDecoder(in *shard.Batch) {
-	key := t.key
-	target := t.target
-	in.TargetLen = target
+// token returns token i of a random stream.
+func (t testBatch) token(stream uint64, i int) int32 {
+	return int32(t.key.Uint32(stream<<32|uint64(i)) % uint32(t.session.model.config.Vocab))
+}
 
-	for i := range in.Rows * target {
-		id := int32(key.Uint32(3<<32|uint64(i)) % uint32(t.session.model.config.Vocab))
-		in.DecoderTokens = append(in.DecoderTokens, id)
-		in.Targets = append(in.Targets, id)
-		if i%target < target/2 {
-			in.Targets[i] = nn.IgnoreIndex
-		}
+// rowSizes returns the lengths of a test batch's rows without virtual tokens, the longest first. In a list of several, each row takes
+// half of the remaining room.
+func (t testBatch) rowSizes(shape layout.Shape) (sizes []layout.Size) {
+	task := t.session.task
+	virtual := task.reading.Virtual
+	longest := layout.Size{
+		Tokens:  min(cmp.Or(shape.Longest.Tokens, shape.Tokens)-virtual, t.session.Context()),
+		Targets: cmp.Or(shape.Longest.Targets, shape.Targets),
 	}
+
+	if shape.Rows > 1 || task.headRows(shape) == 1 {
+		for row := range shape.Rows {
+			sizes = append(sizes, layout.Size{Tokens: max(min(2, longest.Tokens), longest.Tokens-row%4), Targets: longest.Targets})
+		}
+		return sizes
+	}
+
+	room := shape.Size
+	virtual *= task.textsPerRow()
+	for range task.headRows(shape) {
+		size := layout.Size{Tokens: min(longest.Tokens, room.Tokens/2-virtual), Targets: min(longest.Targets, room.Targets/2)}
+		if size.Tokens < 2 || (shape.Targets > 0 && size.Targets == 0) {
+			break
+		}
+
+		sizes = append(sizes, size)
+		room = layout.Size{Tokens: room.Tokens - size.Tokens - virtual, Targets: room.Targets - size.Targets}
+	}
+
+	if sizes == nil {
+		return []layout.Size{longest}
+	}
+	return sizes
 }
 
 // writeFloats hashes the bits of x, little-endian.

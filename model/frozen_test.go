@@ -8,7 +8,6 @@ import (
 
 	"carillon/backend/backendtest"
 	"carillon/nn"
-	"carillon/shard"
 )
 
 // No gradient of a frozen parameter is computed: no matmul or scatter in the program has the shape of a frozen
@@ -74,7 +73,7 @@ func (s *Session) countMatmuls(t *testing.T, shapes [][2]int) (n int) {
 		}
 	}
 
-	key := s.task.key(programKey{kind: gradients}, shard.Batch{Rows: 3, Len: 11, TargetLen: 7})
+	key := programKey{kind: gradients, Shape: s.shapeOf(3, 11, 7)}
 	dryRun{session: s, key: key}.eachProgram(func(p builtProgram) {
 		for _, out := range p.outputs {
 			if p.gradient {

@@ -69,7 +69,7 @@ func gradientOn(t *testing.T, be *backend.Backend, dir string, bits int) ([]floa
 	key := rng.Key{1, 2}
 	grad := make([]float32, s.Size())
 	check(t, s.Upload(disturbed(s, key)))
-	_, err = s.Gradient(testBatch{s, key, 2, 16}.input(16), key, grad)
+	_, err = s.Gradient(testBatch{session: s, key: key}.input(s.shapeOf(2, 16, 16)), key, grad)
 	check(t, err)
 	return grad, s.frozenBytes
 }

@@ -79,11 +79,7 @@ const minDoubledLength = 32
 
 // doubledLength returns the padded length for n tokens: the next power of two, but at most the context length.
 func (s *Session) doubledLength(n int) int {
-	length := minDoubledLength
-	for length < n {
-		length *= 2
-	}
-	return min(length, s.Context())
+	return min(doubled(n, minDoubledLength), s.Context())
 }
 
 // generation holds the settings and the batch shape of one call of Generate.

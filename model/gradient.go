@@ -45,29 +45,49 @@ func (s *Session) Gradient(in shard.Batch, dropout rng.Key, grad []float32) (los
 // yield, if not nil, is called before each transformer block, so that other work can use the session meanwhile. That
 // work must restore the session's parameters before yield returns. An error from yield ends the pass.
 func (s *Session) Loss(in shard.Batch, yield func() error) (loss float32, logits []float32, err error) {
-	b, err := s.openTask(in, rng.Key{}, wholeModel)
-	if err != nil {
+	if err := s.checkInput(in); err != nil {
 		return 0, nil, err
+	}
+	if s.task.name == tasks.SeqCls {
+		logits = make([]float32, in.Rows*s.task.outputs)
+	}
+
+	for _, a := range s.inLists(in) {
+		ofPass, err := s.passLoss(a, logits, yield)
+		if err != nil {
+			return 0, nil, err
+		}
+		loss += ofPass
+	}
+	return loss, logits, nil
+}
+
+// passLoss is Loss for one pass. It fills in the logits of that pass's rows, unless they are nil.
+func (s *Session) passLoss(a arranged, logits []float32, yield func() error) (loss float32, err error) {
+	b, err := s.openPasses(s.trainables, []arranged{a}, rng.Key{}, 0)
+	if err != nil {
+		return 0, err
 	}
 	defer func() { err = errors.Join(err, b.Close()) }()
 
 	b.yield = yield
 	if err := b.runForward(); err != nil {
-		return 0, nil, err
+		return 0, err
 	}
 
-	if s.task.name == tasks.SeqCls {
+	if logits != nil {
 		outputs, err := b.last(b.dy)
 		if err != nil {
-			return 0, nil, err
+			return 0, err
 		}
-		if logits, err = backend.Download[float32](outputs[1]); err != nil {
-			return 0, nil, err
-		}
-	}
 
-	loss, err = b.onlyLoss()
-	return loss, logits, err
+		ofPass, err := backend.Download[float32](outputs[1])
+		if err != nil {
+			return 0, err
+		}
+		s.task.eachOutput(a, s.task.outputs, func(inBatch, inPass int) { logits[inBatch] = ofPass[inPass] })
+	}
+	return b.onlyLoss()
 }
 
 // onlyLoss runs the gradient program of the last unit, and keeps only the loss.
@@ -87,14 +107,18 @@ func (b *Backward) onlyLoss() (float32, error) {
 // It also returns the outputs of the head: [Rows, classes] for a classifier, [Rows, Len, classes] for token_cls,
 // and [Rows, 1] for a regression. For these tasks Labels and Targets may be nil, which gives a loss of 0.
 func (s *Session) Evaluate(in shard.Batch, yield func() error) (loss float32, outputs []float32, err error) {
-	err = s.runBatch(programKey{kind: lossOnly}, in, make([]uint32, in.Rows), func(r *pass) error {
+	err = s.runBatch(programKey{kind: lossOnly}, in, func(r *pass) error {
+		// The prompt and the padding often make up most of a row.
+		const minChunk = 64
+		r.key.Chunk = max(minChunk, r.key.Rows*r.key.Outputs()/4)
+
 		r.yield = yield
 		x, err := r.forward()
 		if err != nil {
 			return err
 		}
 
-		return r.eachChunk(x, func() error {
+		return r.eachChunk(func() error {
 			buffers, err := r.last(x)
 			if err != nil {
 				return err
@@ -112,7 +136,19 @@ func (s *Session) Evaluate(in shard.Batch, yield func() error) (loss float32, ou
 			return err
 		})
 	})
+
+	if s.task.name.Output() == tasks.TokenClasses && err == nil {
+		outputs = withoutFirst(outputs, in.Rows, s.task.reading.Virtual*s.task.outputs)
+	}
 	return loss, outputs, err
+}
+
+// withoutFirst returns a matrix without its first n columns.
+func withoutFirst(matrix []float32, rows, n int) (rest []float32) {
+	for row := range slices.Chunk(matrix, len(matrix)/rows) {
+		rest = append(rest, row[n:]...)
+	}
+	return rest
 }
 
 // dropoutInput encodes a program's dropout input: the two words of the random key, then 1 if dropout is on or 0 if not.
@@ -148,7 +184,7 @@ func (s *Session) EachLogits(text []int32, yield func() error, fn func(position 
 
 	in := shard.PadInputs([]shard.Example{{Tokens: text}}, 1, max(len(text), s.doubledLength(len(text))))
 	var states []float32
-	err := s.runBatch(programKey{kind: lastStates}, in, make([]uint32, 1), func(r *pass) (err error) {
+	err := s.runBatch(programKey{kind: lastStates}, in, func(r *pass) (err error) {
 		r.yield = yield
 		states, err = r.numbers()
 		return err
@@ -183,7 +219,7 @@ func (s *Session) EachLogits(text []int32, yield func() error, fn func(position 
 
 // firstOutput runs the model on a batch, and returns the first output of the last unit.
 func (s *Session) firstOutput(k programKey, in shard.Batch, yield func() error) (out []float32, err error) {
-	err = s.runBatch(k, in, make([]uint32, in.Rows), func(r *pass) error {
+	err = s.runBatch(k, in, func(r *pass) error {
 		r.yield = yield
 		out, err = r.numbers()
 		return err
@@ -191,21 +227,8 @@ func (s *Session) firstOutput(k programKey, in shard.Batch, yield func() error) 
 	return out, err
 }
 
-// key returns the given programKey with the batch's dimensions filled in.
-func (t task) key(key programKey, in shard.Batch) programKey {
-	key.rows = in.Rows
-	key.len = in.Len
-	if t.isEncoderDecoder {
-		key.target = in.TargetLen
-	}
-	return key
-}
-
-// runBatch checks a batch, opens a pass for it, and calls fn with the pass.
-//
-// extra is a small input of all programs in the pass. For a gradient, it is the dropout key as dropoutInput encodes it.
-// Otherwise it has one position per row, at which a prefill computes the logits. Other passes give zeros.
-func (s *Session) runBatch(k programKey, in shard.Batch, extra []uint32, fn func(*pass) error) error {
+// runBatch checks a batch, opens a pass for it with its own rows, and calls fn with the pass. The key needs no shape.
+func (s *Session) runBatch(k programKey, in shard.Batch, fn func(*pass) error) error {
 	if err := s.checkInput(in); err != nil {
 		return err
 	}
@@ -214,54 +237,45 @@ func (s *Session) runBatch(k programKey, in shard.Batch, extra []uint32, fn func
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 
-	r, err := s.startBatch(s.task.key(k, in), in, extra)
+	r, err := s.startBatch(k, s.task.inRows(in), rng.Key{})
 	if err != nil {
 		return err
 	}
 	return errors.Join(fn(r), r.close())
 }
 
-// startBatch opens a pass, and moves a batch to the device. The caller must hold s.mu for reading until the
-// pass is closed.
-func (s *Session) startBatch(key programKey, in shard.Batch, extra []uint32) (*pass, error) {
+// startBatch opens a pass in the shape of its input, and moves that to the device. Only a gradient uses dropout. The caller must hold
+// s.mu for reading until the pass is closed.
+func (s *Session) startBatch(key programKey, in arranged, dropout rng.Key) (*pass, error) {
+	key.Shape = in.Shape
 	r := s.newPass(key)
+	r.input = in
+	r.tokens = in.Input.Tokens
 
-	// Copy the tokens, because the caller may overwrite the batch before the backward pass reads them.
-	r.tokens = slices.Clone(in.Tokens)
-
-	if err := r.uploadBatch(in, extra); err != nil {
+	if err := r.uploadBatch(dropout); err != nil {
 		return nil, errors.Join(err, r.close())
 	}
 	return r, nil
 }
 
 // uploadBatch uploads the inputs of a batch. Their order must match that of the graph's parameters (runNodes).
-func (r *pass) uploadBatch(in shard.Batch, extra []uint32) error {
+func (r *pass) uploadBatch(dropout rng.Key) error {
 	s := r.session
-	if err := r.upload(extra, shapes.Make(dtypes.Uint32, len(extra))); err != nil {
-		return err
-	}
-
-	in.Task = s.task.name
-	if err := r.uploadBalance(float64(in.Predicted())); err != nil {
-		return err
-	}
-	if err := r.upload(s.task.batch(in), shapes.Make(dtypes.Int32, 4, in.Rows, in.Len)); err != nil {
-		return err
-	}
-
-	if s.task.head().labelSets {
-		n := s.task.outputs
-		if err := r.upload(targetsOrNone(in, in.Rows*n), shapes.Make(dtypes.Int32, in.Rows, n)); err != nil {
+	if r.key.kind == gradients {
+		words := dropoutInput(dropout)
+		if err := r.upload(words, shapes.Make(dtypes.Uint32, len(words))); err != nil {
 			return err
 		}
 	}
 
-	if r.key.target > 0 {
-		decoder := slices.Concat(in.DecoderTokens, targetsOrNone(in, len(in.DecoderTokens)))
-		if err := r.upload(decoder, shapes.Make(dtypes.Int32, 2, in.Rows, in.TargetLen)); err != nil {
-			return err
-		}
+	// This only takes the place of the weight, which openPasses sets.
+	if err := r.uploadBalance(0); err != nil {
+		return err
+	}
+
+	batch := r.input.flat()
+	if err := r.upload(batch, shapes.Make(dtypes.Int32, len(batch))); err != nil {
+		return err
 	}
 
 	if r.key.kind == gradients && s.task.name.HasGroups() {

@@ -21,16 +21,8 @@ type head struct {
 	// check rejects a batch with invalid labels or targets. vocab is the size of the model's vocabulary.
 	check func(t task, in shard.Batch, vocab int) error
 
-	// rowTarget converts a row's target for the graph. It is set only for tasks with exactly one target per row.
-	rowTarget func(t task, target int32) int32
-	// labelSets is true for multi_label. Its targets, a 0 or 1 for each row and label, are a separate input of the graph.
-	labelSets bool
-
 	// outputs returns the outputs and targets that the loss is computed from (see objectives.Inputs).
 	outputs func(t task, h headInputs) (outputs, targets *Node)
-	// predicted returns the token that a language model must predict at each position of its last hidden states, int32 [B, T].
-	// It is nil for other heads.
-	predicted func(s nn.Sequence, in inputs) *Node
 
 	// randomTargets sets valid random targets in a test batch. It is nil if the tokens serve as labels, or if the
 	// task has no targets.
@@ -51,40 +43,34 @@ func (t task) head() head {
 	switch t.name.Output() {
 	case tasks.NextTokens:
 		return head{
-			check:     task.checkTokens,
-			outputs:   task.tokenLogits,
-			predicted: func(s nn.Sequence, _ inputs) *Node { return nn.NextTokens(s.Labels) },
+			check:   task.checkTokens,
+			outputs: task.tokenLogits,
 		}
 	case tasks.MaskedTokens:
 		return head{
-			check:     task.checkTokens,
-			outputs:   task.tokenLogits,
-			predicted: func(s nn.Sequence, _ inputs) *Node { return s.Labels },
+			check:   task.checkTokens,
+			outputs: task.tokenLogits,
 		}
 	case tasks.TargetTokens:
 		return head{
-			check:     task.checkDecoder,
-			outputs:   task.tokenLogits,
-			predicted: func(_ nn.Sequence, in inputs) *Node { return in.decoderLabels },
+			check:   task.checkDecoder,
+			outputs: task.tokenLogits,
 		}
 	case tasks.OneClass:
 		return head{
 			check:         task.checkClasses,
-			rowTarget:     func(_ task, class int32) int32 { return class },
 			outputs:       task.rowScores,
 			randomTargets: task.randomClasses,
 		}
 	case tasks.Number:
 		return head{
 			check:         task.checkNumbers,
-			rowTarget:     task.standardized,
 			outputs:       task.rowScores,
 			randomTargets: task.randomNumbers,
 		}
 	case tasks.ClassSet:
 		return head{
 			check:         task.checkLabelSets,
-			labelSets:     true,
 			outputs:       task.labelScores,
 			randomTargets: task.randomLabelSets,
 		}
@@ -105,9 +91,9 @@ func (t task) head() head {
 	return head{}
 }
 
-// checkTokens rejects labels outside the vocabulary, and packed rows whose examples are numbered out of order.
-func (t task) checkTokens(in shard.Batch, vocab int) error {
-	return errors.Join(checkLabels(in.Labels, in.Len, vocab), t.checkSegments(in))
+// checkTokens rejects labels outside the vocabulary.
+func (task) checkTokens(in shard.Batch, vocab int) error {
+	return checkLabels(in.Labels, in.Len, vocab)
 }
 
 // checkDecoder checks the decoder's inputs and targets.
@@ -123,13 +109,8 @@ func (task) checkDecoder(in shard.Batch, vocab int) error {
 }
 
 // tokenLogits returns the logits [B, T, V] of a language model, and the tokens that they should predict.
-func (t task) tokenLogits(h headInputs) (outputs, targets *Node) {
-	targets = t.head().predicted(h.sequence, h.batch)
-	if h.batch.chunk != nil {
-		targets = h.batch.chunk.labels(targets)
-	}
-
-	return h.arch.Logits(h.params, h.states), targets
+func (task) tokenLogits(h headInputs) (outputs, targets *Node) {
+	return h.arch.Logits(h.params, h.states), h.batch.chunk.pick(h.batch.output().Labels, nn.IgnoreIndex)
 }
 
 // checkOneTarget rejects a batch that has targets, but not one for each row.
@@ -154,19 +135,19 @@ func (t task) checkClasses(in shard.Batch, _ int) error {
 	return nil
 }
 
-// rowScores returns the scores [B, outputs] of each row, and its target.
+// rowScores returns the scores [B·E, outputs] of each text, and its target.
 func (t task) rowScores(h headInputs) (outputs, targets *Node) {
 	outputs = t.textScores(h)
-	return outputs, h.batch.targets()
+	return outputs, Squeeze(h.batch.targets, 1)
 }
 
-// textScores returns the scores [B, outputs] of each row.
+// textScores returns the scores [B·E, outputs] of each text, or of each pair.
 func (t task) textScores(h headInputs) *Node {
 	if !t.pooledHead {
 		return h.arch.(families.Classifier).Score(h.params, h.states, h.sequence, t.outputs)
 	}
 
-	vectors := t.modules.Apply(h.params, h.states, h.sequence)
+	vectors := t.pool(h.params, h.states, h.sequence)
 	return nn.LinearOf(h.params.In(sentence.HeadModule), vectors, t.outputs, true, h.arch.Describe().Std)
 }
 
@@ -232,10 +213,10 @@ func (t task) checkLabelSets(in shard.Batch, _ int) error {
 	return nil
 }
 
-// labelScores returns the logits [B, labels] of a multi-label classifier, and the targets, which are 0 or 1.
+// labelScores returns the logits [B·E, labels] of a multi-label classifier, and the targets, which are 0 or 1.
 func (t task) labelScores(h headInputs) (outputs, targets *Node) {
 	outputs = t.textScores(h)
-	return outputs, h.batch.labelSets
+	return outputs, h.batch.targets
 }
 
 func (t task) randomLabelSets(in *shard.Batch, key rng.Key) {
@@ -250,18 +231,15 @@ func (t task) checkTokenClasses(in shard.Batch, _ int) error {
 	return nil
 }
 
-// tokenScores returns the logits [B, T, classes] of the text's tokens, without a method's virtual tokens, and their classes.
+// tokenScores returns the logits [B, T, classes] of the tokens, and their classes.
 func (t task) tokenScores(h headInputs) (outputs, targets *Node) {
 	x := h.states
-	if virtual := x.Shape().Dim(1) - h.batch.tokens.Shape().Dim(1); virtual > 0 {
-		x = Slice(x, AxisRange(), AxisRange(virtual))
-	}
 	if transform, ok := h.arch.(families.HeadTransform); ok {
 		x = transform.Transform(h.params, x)
 	}
 
 	traits := h.arch.Describe()
-	return nn.LinearOf(h.params.In(traits.TokenHead), x, t.outputs, true, traits.Std), h.batch.labels
+	return nn.LinearOf(h.params.In(traits.TokenHead), x, t.outputs, true, traits.Std), h.sequence.Labels
 }
 
 // randomTokenClasses turns the labels, which are random tokens, into classes.
@@ -273,7 +251,7 @@ func (t task) randomTokenClasses(in *shard.Batch, _ rng.Key) {
 	}
 }
 
-// embedding returns the vector [B, outputs] of each row. It has no target, because its loss compares rows.
+// embedding returns the vector [B·E, outputs] of each text. It has no target, because its loss compares rows.
 func (t task) embedding(h headInputs) (outputs, targets *Node) {
 	return t.modules.Apply(h.params, h.states, h.sequence), nil
 }

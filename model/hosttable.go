@@ -16,7 +16,7 @@ import (
 
 // rowsShape returns the shape of the table rows that a pass looks up. A generation step has one token per text.
 func rowsShape(key programKey, table nn.Decl) shapes.Shape {
-	return shapes.Make(dtypes.Float32, key.rows, max(key.len, 1), table.Shape[1])
+	return shapes.Make(dtypes.Float32, key.Rows, max(key.Tokens, 1), table.Shape[1])
 }
 
 // hostRows adds a program input for the looked-up rows of a table. It leaves a nil placeholder in program.frozen, which

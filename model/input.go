@@ -8,24 +8,21 @@ import (
 	"carillon/shard"
 )
 
-// checkShape rejects batch shapes that the model cannot process.
-func (s *Session) checkShape(key programKey) error {
-	if s.task.paddingFree {
-		key.len = min(key.len, s.Context()) // checkExampleLengths applies instead.
-	}
-	if err := s.model.checkShape(key.rows, key.len); err != nil {
+// checkShape rejects batches that the model cannot process.
+func (s *Session) checkShape(in shard.Batch) error {
+	if err := s.model.checkShape(in.Rows, in.Len); err != nil {
 		return err
 	}
 
-	if n := s.Context(); key.len > n {
+	if n := s.Context(); in.Len > n {
 		context := s.model.config.Context
-		return fmt.Errorf("rows of %d tokens and %d virtual tokens exceed the model's context of %d", key.len, context-n, context)
+		return fmt.Errorf("rows of %d tokens and %d virtual tokens exceed the model's context of %d", in.Len, context-n, context)
 	}
 
 	if !s.task.isEncoderDecoder {
 		return nil
 	}
-	if err := s.model.checkShape(key.rows, key.target); err != nil {
+	if err := s.model.checkShape(in.Rows, in.TargetLen); err != nil {
 		return fmt.Errorf("decoder: %w", err)
 	}
 	return nil
@@ -55,7 +52,7 @@ func (m *Model) checkShape(rows, length int) error {
 
 // checkInput rejects batches that would crash the backend, or whose ids it would silently clamp.
 func (s *Session) checkInput(in shard.Batch) error {
-	if err := s.checkShape(s.task.key(programKey{kind: gradients}, in)); err != nil {
+	if err := s.checkShape(in); err != nil {
 		return err
 	}
 
@@ -70,34 +67,11 @@ func (s *Session) checkInput(in shard.Batch) error {
 	if err := checkIDs(in.Tokens, in.Len, vocab); err != nil {
 		return err
 	}
-	if err := s.task.checkPadding(in); err != nil {
-		return err
-	}
-	if err := s.checkExampleLengths(in); err != nil {
+	if err := s.task.checkMask(in); err != nil {
 		return err
 	}
 
 	return s.task.head().check(s.task, in, vocab)
-}
-
-// checkExampleLengths checks that each example of a packed row fits into the context, if the row does not.
-func (s *Session) checkExampleLengths(in shard.Batch) error {
-	if !s.task.paddingFree || in.Len <= s.Context() {
-		return nil
-	}
-
-	length := 0
-	for i, segment := range in.Mask {
-		if i%in.Len == 0 || segment != in.Mask[i-1] {
-			length = 0
-		}
-
-		length++
-		if segment != 0 && length > s.Context() {
-			return fmt.Errorf("example %d of row %d exceeds the model's context of %d tokens", segment, i/in.Len, s.Context())
-		}
-	}
-	return nil
 }
 
 // checkIDs rejects tokens outside the vocabulary; length is the row length.
@@ -124,115 +98,27 @@ func indexOutside(labels []int32, n int) int {
 	})
 }
 
-// checkSegments checks the mask of packed rows. The mask numbers the examples (segments) of a row, as in 1 1 2 2 2 0,
-// where 0 is padding. These numbers must not decrease.
-func (t task) checkSegments(in shard.Batch) error {
-	if !t.packed {
-		return nil
-	}
-
+// checkMask checks that each row numbers its segments in order, and has its padding on the right, as in 1 1 2 2 2 0.
+func (t task) checkMask(in shard.Batch) error {
 	for r := range in.Rows {
-		last := int32(0)
-		for _, segment := range in.Mask[r*in.Len:][:in.Len] {
-			isPadding := segment == 0
-			if !isPadding && segment < last {
-				return fmt.Errorf("segment %d comes after segment %d in row %d", segment, last, r)
+		mask := in.Mask[r*in.Len:][:in.Len]
+
+		segments := 1
+		for i := 1; i < len(mask); i++ {
+			switch {
+			case mask[i] == 0 || mask[i] == mask[i-1]:
+			case mask[i-1] == 0:
+				return fmt.Errorf("row %d has padding before token %d; expected it on the right", r, i)
+			case mask[i] < mask[i-1]:
+				return fmt.Errorf("segment %d comes after segment %d in row %d", mask[i], mask[i-1], r)
+			default:
+				segments++
 			}
-			last = max(last, segment)
+		}
+
+		if t.pairs && mask[0] != 0 && segments != 2 {
+			return fmt.Errorf("row %d has %d texts; expected a pair", r, segments)
 		}
 	}
 	return nil
-}
-
-// batch returns a program's "batch" input, which concatenates tokens, labels, mask and positions. A
-// classifier's target is stored as the first label of its row.
-func (t task) batch(in shard.Batch) []int32 {
-	n := in.Rows * in.Len
-	all := make([]int32, 4*n)
-	copy(all, in.Tokens)
-
-	labels := all[n : 2*n]
-	mask := all[2*n : 3*n]
-	positions := all[3*n:]
-
-	t.fillLabels(labels, in)
-	for from := 0; from < n; from += in.Len {
-		to := from + in.Len
-		segments := in.Mask[from:to]
-		t.ignoreSegmentStarts(labels[from:to], segments)
-		t.fillMask(mask[from:to], segments)
-		t.fillPositions(positions[from:to], segments)
-	}
-	return all
-}
-
-// targetsOrNone returns the batch's targets. If the batch has none, it returns n copies of nn.IgnoreIndex.
-func targetsOrNone(in shard.Batch, n int) []int32 {
-	if in.Targets == nil {
-		return slices.Repeat([]int32{nn.IgnoreIndex}, n)
-	}
-	return in.Targets
-}
-
-// fillLabels fills in the label of each token, or the target of each row.
-func (t task) fillLabels(labels []int32, in shard.Batch) {
-	if !t.name.PerText() && len(in.Labels) > 0 {
-		copy(labels, in.Labels)
-		return
-	}
-
-	for i := range labels {
-		labels[i] = nn.IgnoreIndex
-	}
-
-	if rowTarget := t.head().rowTarget; rowTarget != nil {
-		for r, target := range in.Targets {
-			labels[r*in.Len] = rowTarget(t, target)
-		}
-	}
-}
-
-// ignoreSegmentStarts removes the label of each token that starts a new segment of a packed row, because no token
-// predicts it.
-func (t task) ignoreSegmentStarts(labels, segments []int32) {
-	for i := range segments {
-		if t.startsSegment(segments, i) {
-			labels[i] = nn.IgnoreIndex
-		}
-	}
-}
-
-// startsSegment reports whether the row is packed, and token i is in another segment than the token before it.
-func (t task) startsSegment(segments []int32, i int) bool {
-	return t.packed && i > 0 && segments[i] != segments[i-1]
-}
-
-// fillMask fills in the mask of a row: the segment numbers if the model reads them, and otherwise 1 for each token
-// that is not padding.
-func (t task) fillMask(mask, segments []int32) {
-	if t.packed || t.segmentIDs {
-		copy(mask, segments)
-		return
-	}
-
-	for i, segment := range segments {
-		if segment != 0 {
-			mask[i] = 1
-		}
-	}
-}
-
-// fillPositions fills in the position ids of a row. As in transformers, a token's position is the number of unmasked
-// tokens before it, and padding repeats the previous position. In a packed row, the positions restart with each segment.
-func (t task) fillPositions(positions, segments []int32) {
-	seen := int32(0)
-	for i, segment := range segments {
-		if t.startsSegment(segments, i) {
-			seen = 0
-		}
-		if segment != 0 {
-			seen++
-		}
-		positions[i] = max(seen-1, 0)
-	}
 }

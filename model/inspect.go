@@ -27,7 +27,7 @@ type Facts struct {
 	Weights       Footprint // the memory of all parameters in inference, which ignores the setting bf16
 	VirtualTokens int       // the number of positions that prompt tuning or prefix tuning occupies
 	Memory        Memory    // the memory that a gradient needs
-	CouldFlash    bool      // whether the model and the recipe allow flash attention
+	FlashObstacle string    // why the model or the method cannot use flash attention, or ""
 	HeadNote      string    // a message about what happens to the base model's task head, or ""
 	NewPooler     bool      // whether the task needs a pooler layer, such as BERT's, that the model's files lack
 
@@ -264,7 +264,7 @@ func (f *Facts) declare(m *Model, settings Settings, fn func(*Session) error) er
 
 	f.HeadNote = task.headNote(m.arch, job.MethodNamed(settings.Method))
 	f.NewPooler = m.missingPooler(o.decls) != nil
-	f.CouldFlash = o.params.FlashObstacle() == ""
+	f.FlashObstacle = o.params.FlashObstacle()
 
 	s := m.newSession(method, task, o)
 	if err := s.addTerms(settings); err != nil {

@@ -42,7 +42,7 @@ func TestBF16HalvesTheSavedActivations(t *testing.T) {
 		// measure returns the number of values that the blocks return, by type, and the predicted bytes of all units.
 		measure := func(bf16 bool) (values map[dtypes.DType]int, keptBytes int64) {
 			s := startTask(t, c.Model, c.adapter(), task{name: tasks.CausalLM, bf16: bf16})
-			pass := dryRun{session: s, key: programKey{kind: gradients, rows: 1, len: tt.length}}
+			pass := dryRun{session: s, key: programKey{kind: gradients, Shape: s.shapeOf(1, tt.length, 0)}}
 
 			values = map[dtypes.DType]int{}
 			keptBytes = pass.eachProgram(func(p builtProgram) {
@@ -131,19 +131,19 @@ func TestBF16GivesThePolicyItsSampledLogProbabilities(t *testing.T) {
 	check(t, err)
 
 	tokens := slices.Concat(prompt, answers[0].Tokens)
-	batches := []shard.Batch{{Rows: 1, Len: len(tokens), Tokens: tokens, Labels: tokens, Mask: slices.Repeat([]int32{1}, len(tokens))}}
+	in := shard.Batch{Rows: 1, Len: len(tokens), Tokens: tokens, Labels: tokens, Mask: slices.Repeat([]int32{1}, len(tokens))}
 
-	reference, err := s.ReferenceOutputs(batches, nil)
+	reference, err := s.ReferenceOutputs(in, nil)
 	check(t, err)
-	b, policy, err := s.StartRows(batches, rng.Key{}, nil)
+	b, policy, err := s.StartRows(in, rng.Key{}, nil)
 	check(t, err)
 	check(t, b.Close())
 
-	if !slices.Equal(policy[0], reference[0]) {
-		t.Errorf("the policy has the log-probabilities %v, and the reference %v", policy[0], reference[0])
+	if !slices.Equal(policy, reference) {
+		t.Errorf("the policy has the log-probabilities %v, and the reference %v", policy, reference)
 	}
 	for i := range answerLen {
-		got := float64(policy[0][len(prompt)-1+i])
+		got := float64(policy[len(prompt)-1+i])
 		if want := answers[0].LogProbs[i]; !(math.Abs(got-want) < 1e-5) {
 			t.Errorf("token %d: the policy has the log-probability %v, and sampling had %v", i, got, want)
 		}

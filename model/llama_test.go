@@ -2,7 +2,6 @@ package model
 
 import (
 	"slices"
-	"strings"
 	"testing"
 
 	"carillon/backend/backendtest"
@@ -24,14 +23,7 @@ func TestPackedLlamasEqualUnpacked(t *testing.T) {
 	}
 }
 
-func TestAPrefixIsNotPackedWithASlidingWindow(t *testing.T) {
-	_, err := openModel(t, backendtest.Go(t), "mistral").sessionFor(methods.Prefix{N: 4, Init: "zero"}, packedTask, 42, nil)
-	if err == nil || !strings.Contains(err.Error(), "set padding_free and sample_packing to false") {
-		t.Errorf("got %v, want an error that names the keys", err)
-	}
-}
-
-// A classifier's head reads the last token of a row, with padding on either side.
+// A classifier's head reads the last token of a row.
 func TestLlamaClassifiesByTheLastToken(t *testing.T) {
 	spec := Settings{
 		Objective: job.Objective{TaskType: tasks.SeqCls, Labels: []string{"bad", "good", "neither"}},
@@ -45,20 +37,11 @@ func TestLlamaClassifiesByTheLastToken(t *testing.T) {
 	defer s.Close()
 
 	right := openFixture(t, "qwen2/base").batch()
-	left := openFixture(t, "qwen2/base-left").batch()
 	right.Targets = []int32{1, 0, 2}
-	left.Targets = []int32{1, 0, 2}
 
 	_, a, err := s.Evaluate(right, nil)
 	if err != nil {
 		t.Fatal(err)
-	}
-	_, b, err := s.Evaluate(left, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if largest(a) == 0 || furthest(a, b) > 1e-5*largest(a) {
-		t.Errorf("outputs %v with padding on the right, %v on the left", a, b)
 	}
 
 	last := slices.Clone(right.Tokens)

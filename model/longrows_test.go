@@ -19,7 +19,7 @@ import (
 )
 
 // longContext has room for rows that get blockwise attention.
-const longContext = job.MaxDenseAttention + 128
+const longContext = 1152
 
 // openLong opens a model of familyFixtures with a context of longContext tokens.
 func openLong(t *testing.T, be *backend.Backend, name string) familyCase {
@@ -76,7 +76,7 @@ func TestALongPrefillEqualsAShortOne(t *testing.T) {
 	check(t, s.Upload(disturbed(s, rng.Key{1, 2})))
 
 	// The prompt's last attention window reaches back into the first block of queries.
-	prompt := c.fixture(t, "long").batch().Tokens[:258]
+	prompt := c.fixture(t, "long").batch().Tokens[:130]
 
 	twoLogits := func(length int) []float32 {
 		g := generation{session: s, config: decoding.Config{MaxNewTokens: 2}, rows: 1, length: length, slots: length}

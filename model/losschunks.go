@@ -1,101 +1,118 @@
 package model
 
 import (
+	"cmp"
 	"slices"
 
-	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/backend"
+	"carillon/job/layout"
 	"carillon/nn"
 )
 
-// These limits cap the number of logits that are computed at once for a language model's loss. With a large
-// vocabulary, the logits of all tokens would need more memory than everything else, so the last unit runs on
-// one chunk of the tokens at a time. Each chunk reads all of the head's weights again, so a GPU or TPU uses fewer and
-// larger chunks. Tests change the limits.
+// A language model's head runs only on the tokens that have a label, on one chunk of them at a time. All chunks of a shape have one
+// size, so they share a program, and a lane runs as many as it needs.
+
+// These limits cap the number of logits that are computed at once. With a large vocabulary, the logits of all tokens would need more
+// memory than everything else. Each chunk reads all of the head's weights again, so a GPU or TPU uses fewer and larger chunks. Tests
+// change the limits.
 var (
 	logitsLimit       = 1 << 25
 	deviceLogitsLimit = 1 << 28
 )
 
-// lossChunks returns the number of chunks that a unit runs in, and the tokens per chunk. x is the shape
-// [B, T, d] of the unit's input. Only the last unit of a language model is chunked. For other units it returns 1, 0.
-func (s *Session) lossChunks(key programKey, u nn.Unit, x shapes.Shape) (chunks, size int) {
+// minDeviceChunk is about the number of tokens below which a GPU takes as long to read the head's weights as to multiply by them.
+const minDeviceChunk = 256
+
+// chunkSize returns the tokens in a chunk of a unit, or 0 if it runs once on all positions. Only the last unit of a language model has
+// chunks.
+func (s *Session) chunkSize(key programKey, u nn.Unit) int {
 	computesLoss := u == s.units.last(key.kind) && (key.kind == gradients || key.kind == lossOnly)
 	isLanguageLoss := s.task.outputs == 0 && key.term == 0
 	if !computesLoss || !isLanguageLoss {
-		return 1, 0
+		return 0
 	}
 
-	tokens := x.Dim(0) * x.Dim(1)
+	positions := key.Rows * key.Outputs()
+	size := cmp.Or(key.Chunk, positions)
 	limit := logitsLimit
 	if backend.IsDevice(s.model.backendKind) {
+		size = max(size, minDeviceChunk)
 		limit = deviceLogitsLimit
 	}
 
-	chunks = 1 + (tokens*s.model.config.Vocab-1)/limit
-	return chunks, (tokens + chunks - 1) / chunks
+	// The chunks add up the gradient of a trained head in a buffer of its size, which takes longer than a few more logits do.
+	if isTrained := len(s.trainables.packsOf(u)) > 0; isTrained && 2*size > positions {
+		size = positions
+	}
+
+	size = min(size, positions)
+	size = ceilDiv(size, ceilDiv(size*s.model.config.Vocab, limit))
+	if size == positions {
+		return 0
+	}
+	return size
 }
 
-// lossChunk is the range of a batch's tokens whose loss one run of a program computes.
+// chunks returns how often the last unit of a pass runs, given the tokens that have a label.
+func (s *Session) chunks(key programKey, labels int) int {
+	size := s.chunkSize(key, s.units.last(key.kind))
+	if size == 0 {
+		return 1
+	}
+	return max(1, ceilDiv(labels, size))
+}
+
+func ceilDiv(a, b int) int { return (a + b - 1) / b }
+
+// lossChunk holds the tokens whose loss one run of a program computes. The tokens are numbered through all rows.
 type lossChunk struct {
-	// first is the index in the flattened batch of the first token that no earlier chunk has covered, as int32.
-	first *Node
-	// rows holds the indices of the chunk's tokens, as int32 [size, 1]. All chunks have the same size, so the last one
-	// may overlap its predecessor: 10 tokens in chunks of 4 give 0-3, 4-7 and 6-9, where the last chunk has first = 8.
-	rows *Node
+	tokens *Node // int32 [size]: the token in each place of the chunk
+	isUsed *Node // bool [1, size]: false for the places after the last label
+	places *Node // int32 [B·T]: each token's place, which may be outside the chunk
 }
 
 // newLossChunk returns the chunk whose index is number[0], or nil if the loss is not chunked. The index is an input of
 // the program, so that one compiled program serves all chunks.
-func (b *unitGraph) newLossChunk(number *Node, in []*Node) *lossChunk {
-	if len(in) == 0 {
+func (b *unitGraph) newLossChunk(number *Node, list layout.Index[*Node]) *lossChunk {
+	size := b.session.chunkSize(b.key.programKey, b.key.Unit)
+	if size == 0 {
 		return nil
 	}
 
-	chunks, size := b.session.lossChunks(b.key.programKey, b.key.Unit, in[0].Shape())
-	if chunks == 1 {
-		return nil
-	}
+	first := MulScalar(ConvertDType(Reshape(Slice(number, AxisElem(0))), dtypes.Int32), int32(size))
+	places := Iota(b.graph, shapes.Make(dtypes.Int32, size), 0)
+	lastToken := int32(list.Labeled.Shape().Size() - 1)
 
-	tokens := in[0].Shape().Dim(0) * in[0].Shape().Dim(1)
-	index := ConvertDType(Reshape(Slice(number, AxisElem(0))), dtypes.Int32)
-	first := MulScalar(index, int32(size))
-	begin := MinScalar(first, int32(tokens-size))
-	rows := Add(Iota(number.Graph(), shapes.Make(dtypes.Int32, size, 1), 0), begin)
-	return &lossChunk{first: first, rows: rows}
+	l := &lossChunk{places: Sub(list.Ranks, first)}
+	l.tokens = nn.Embedding(list.Labeled, MinScalar(Add(places, first), lastToken))
+	l.isUsed = ExpandDims(Equal(nn.Embedding(l.places, l.tokens), places), 0)
+	return l
 }
 
 // gather returns the chunk's rows [1, size, d] of x [B, T, d].
 func (l *lossChunk) gather(x *Node) *Node {
-	return ExpandDims(Gather(Reshape(x, -1, x.Shape().Dim(2)), l.rows), 0)
+	return ExpandDims(nn.Embedding(Reshape(x, -1, x.Shape().Dim(2)), l.tokens), 0)
 }
 
-// labels selects the chunk's labels [1, size] from the batch's labels [B, T]. It masks the overlap with the previous chunk.
-func (l *lossChunk) labels(all *Node) *Node {
-	mine := GreaterOrEqual(Squeeze(l.rows, 1), l.first)
-	labels := Gather(Reshape(all, -1), l.rows)
-	return ExpandDims(Where(mine, labels, Scalar(all.Graph(), dtypes.Int32, nn.IgnoreIndex)), 0)
+// pick returns the chunk's values [1, size] of x [B, T], and the given one in its unused places. Without a chunk it returns x.
+func (l *lossChunk) pick(x *Node, unused float64) *Node {
+	if l == nil {
+		return x
+	}
+	return Where(l.isUsed, ExpandDims(nn.Embedding(Reshape(x, -1), l.tokens), 0), Scalar(x.Graph(), x.DType(), unused))
 }
 
-// addTo adds a chunk's values [1, size, d] to the values of the whole batch [B, T, d], at the chunk's positions.
+// addTo adds a chunk's values [1, size, d] to the values of the whole batch [B, T, d], at the chunk's tokens.
 func (l *lossChunk) addTo(all, chunk *Node) *Node {
-	dims := all.Shape().Dimensions
-	size := chunk.Shape().Dim(1)
-
 	// Each token of the batch looks up its row in the chunk. A token outside the chunk reads the nearest row, which is
 	// then replaced by zeros.
-	begin := Reshape(Slice(l.rows, AxisElem(0), AxisElem(0)))
-	at := Sub(Iota(all.Graph(), shapes.Make(dtypes.Int32, dims[0]*dims[1], 1), 0), begin)
-	fromBegin := GreaterOrEqual(at, ZerosLike(at))
-	beforeEnd := LessThan(at, Scalar(at.Graph(), dtypes.Int32, size))
-	inside := Squeeze(LogicalAnd(fromBegin, beforeEnd), 1)
-
-	rows := Gather(Squeeze(chunk, 0), MaxScalar(MinScalar(at, int32(size-1)), int32(0)))
-	return Add(all, Reshape(Where(inside, rows, ZerosLike(rows)), dims...))
+	nearest := MaxScalar(MinScalar(l.places, int32(chunk.Shape().Dim(1)-1)), int32(0))
+	rows := nn.Embedding(Squeeze(chunk, 0), nearest)
+	return Add(all, Reshape(Where(Equal(nearest, l.places), rows, ZerosLike(rows)), all.Shape().Dimensions...))
 }
 
 // sum returns the totals of the earlier chunks plus this chunk's gradients. The first numInputs gradients belong to the
@@ -115,10 +132,7 @@ func (l *lossChunk) sum(totals, gradients []*Node, numInputs int) []*Node {
 // sumShapes returns the shapes of the gradient accumulators of a unit that runs in chunks: one for each input
 // that needs a gradient, then one for each pack. It returns nil if the unit runs only once.
 func (s *Session) sumShapes(key unitKey, in []shapes.Shape) (all []shapes.Shape) {
-	if len(in) == 0 {
-		return nil
-	}
-	if chunks, _ := s.lossChunks(key.programKey, key.Unit, in[0]); chunks == 1 {
+	if s.chunkSize(key.programKey, key.Unit) == 0 {
 		return nil
 	}
 
@@ -129,11 +143,11 @@ func (s *Session) sumShapes(key unitKey, in []shapes.Shape) (all []shapes.Shape)
 	return all
 }
 
-// eachChunk calls run for each chunk of the loss, with r.chunk set to its index. x is the last unit's input.
-func (r *pass) eachChunk(x []compute.Buffer, run func() error) error {
+// eachChunk calls run for each chunk of the loss, with r.chunk set to its index.
+func (r *pass) eachChunk(run func() error) error {
 	chunks := 1
-	if len(x) > 0 && r.scope == wholeModel {
-		chunks, _ = r.session.lossChunks(r.key, r.session.units.last(r.key.kind), backend.ShapesOf(x)[0])
+	if r.scope == wholeModel {
+		chunks = r.session.chunks(r.key, r.input.Output().NumLabels)
 	}
 
 	defer func() { r.chunk = 0 }()

@@ -8,7 +8,6 @@ import (
 	"carillon/job/rng"
 	"carillon/job/tasks"
 	"carillon/methods"
-	"carillon/shard"
 )
 
 // Computing the logits in chunks changes neither the loss nor its gradient. That includes a shorter last chunk,
@@ -65,7 +64,7 @@ func TestRowOutputsInParts(t *testing.T) {
 	run := func(limit int) []float32 {
 		override(t, &logitsLimit, limit)
 		s := startTask(t, openModel(t, backendtest.Go(t), "gpt2"), methods.Prompt{N: 3, Init: "random"}, task{name: tasks.DPO})
-		b, outputs, err := s.StartRows([]shard.Batch{in}, rng.Key{}, nil)
+		b, outputs, err := s.StartRows(in, rng.Key{}, nil)
 		check(t, err)
 		defer b.Close()
 
@@ -73,7 +72,7 @@ func TestRowOutputsInParts(t *testing.T) {
 		gradient := make([]float32, s.Size())
 		_, err = b.Next(addInto(gradient))
 		check(t, err)
-		return append(gradient, outputs[0]...)
+		return append(gradient, outputs...)
 	}
 
 	whole := run(1 << 25)

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"carillon/backend"
+	"carillon/job/layout"
+	"carillon/shard"
 )
 
 // TestMain fails if a test has compiled a matmul without Carillon's kernels, or a call to the C library.
@@ -49,6 +51,16 @@ func override(t *testing.T, variable *int, value int) {
 
 // fingerprint calls Fingerprints for a single session.
 func (s *Session) fingerprint(rows int, lengths []int, target int, seed uint64, workers int) ([32]byte, error) {
-	sums, errs := Fingerprints([]*Session{s}, rows, lengths, target, seed, workers)
+	var shapes []layout.Shape
+	for _, length := range lengths {
+		shapes = append(shapes, s.shapeOf(rows, length, target))
+	}
+
+	sums, errs := Fingerprints([]*Session{s}, shapes, seed, workers)
 	return sums[0], errs[0]
+}
+
+// shapeOf returns the shape of padded rows.
+func (s *Session) shapeOf(rows, length, target int) layout.Shape {
+	return s.task.rowsShape(shard.Batch{Rows: rows, Len: length, TargetLen: target}, s.task.textsPerRow())
 }

@@ -9,10 +9,10 @@ import (
 	"carillon/allreduce"
 	"carillon/backend"
 	"carillon/engine"
+	"carillon/job/layout"
 	"carillon/job/tasks"
 	"carillon/model/cost"
 	"carillon/model/precision"
-	"carillon/shard"
 )
 
 // Memory is the device memory that computing one lane's gradient needs, in bytes.
@@ -38,23 +38,31 @@ type Memory struct {
 // without compiling it. If the batch exceeds the model's context, Activations is 0:
 // another check reports that error.
 func (s *Session) GradientMemory(settings Settings) (Memory, error) {
-	lengths := settings.Passes().Lengths
-	m, err := s.memoryAt(settings, slices.Max(lengths))
+	shapes := s.shapesOf(settings)
+	if shapes == nil {
+		return s.memoryAt(settings, layout.Shape{})
+	}
+	m, err := s.memoryAt(settings, shapes[len(shapes)-1])
 
-	// If only the longer rows get gradient checkpointing, the longest rows without it may need more memory.
-	keeping := slices.DeleteFunc(slices.Clone(lengths), func(length int) bool { return !s.keeps(length) })
-	if err != nil || len(keeping) == 0 || len(keeping) == len(lengths) {
+	// If only the longer lanes get gradient checkpointing, the longest without it may need more memory.
+	keeping := slices.DeleteFunc(slices.Clone(shapes), func(shape layout.Shape) bool { return !s.keeps(shape.Tokens) })
+	if err != nil || len(keeping) == 0 || len(keeping) == len(shapes) {
 		return m, err
 	}
 
-	shorter, err := s.memoryAt(settings, slices.Max(keeping))
+	shorter, err := s.memoryAt(settings, keeping[len(keeping)-1])
 	m.Kept = max(m.Kept, shorter.Kept)
 	m.Activations = max(m.Activations, shorter.Activations)
 	return m, err
 }
 
-// memoryAt is GradientMemory for rows of one padded length.
-func (s *Session) memoryAt(settings Settings, length int) (m Memory, err error) {
+// shapesOf returns the shapes of a job's lanes, the largest last.
+func (s *Session) shapesOf(settings Settings) []layout.Shape {
+	return planOf(settings, s.task.name, s.model.arch).Shapes()
+}
+
+// memoryAt is GradientMemory for lanes of one shape.
+func (s *Session) memoryAt(settings Settings, shape layout.Shape) (m Memory, err error) {
 	m = Memory{Frozen: s.frozenBytes, Base: s.frozenBytes, Buckets: s.Buckets(), Quantizes: s.QuantizesOnDevice()}
 	for _, decls := range s.frozenOf {
 		var bytes int64
@@ -83,13 +91,13 @@ func (s *Session) memoryAt(settings Settings, length int) (m Memory, err error) 
 		}
 	}
 
-	key := s.batchKey(settings, length)
-	if s.trainables.size == 0 || s.checkShape(key) != nil {
-		return m, nil //nolint:nilerr // Another check reports a batch that is too long.
+	if s.trainables.size == 0 || shape.Rows == 0 || s.isTooLong(settings) {
+		return m, nil
 	}
 
 	err = try(func() error {
-		m.measure(s, key)
+		m.measure(s, programKey{kind: gradients, Shape: shape})
+		m.addPasses(settings)
 		m.addTerms(s)
 		m.addGroups(s, settings)
 		m.addQuantization(s)
@@ -99,12 +107,21 @@ func (s *Session) memoryAt(settings Settings, length int) (m Memory, err error) 
 	return m, err
 }
 
-func (s *Session) batchKey(settings Settings, length int) programKey {
-	return s.task.key(programKey{kind: gradients}, shard.Batch{
-		Rows:      settings.Passes().Rows,
-		Len:       length,
-		TargetLen: cmp.Or(settings.MaxTargetLength, settings.SequenceLen),
-	})
+// isTooLong reports whether the job allows texts that exceed the model's context. Its layout may exceed that, because it is rounded up.
+func (s *Session) isTooLong(settings Settings) bool {
+	longest := settings.SequenceLen
+	if len(settings.LengthBuckets) > 0 {
+		longest = settings.LongestBucket()
+	}
+	return longest+settings.MaxCompletionLength > s.Context()
+}
+
+// addPasses adds the activations of a lane's further passes, which all stay until the backward pass.
+func (m *Memory) addPasses(settings Settings) {
+	more := int64(max(0, settings.Layout.Passes-1)) * m.Kept
+	m.Kept += more
+	m.Activations += more
+	m.Unfused += more
 }
 
 // measure estimates the memory of a pass: the saved activations of all units, plus the workspace of the largest program.
@@ -121,7 +138,7 @@ func (m *Memory) measure(s *Session, key programKey) {
 		fused := p.workspace(s.model.backendKind)
 
 		maxFused = max(maxFused, fused)
-		maxUnfused = max(maxUnfused, cost.NewLiveness(nodes, p.outputs, cost.Unfused).Peak())
+		maxUnfused = max(maxUnfused, fused, cost.NewLiveness(nodes, p.outputs, cost.Unfused).Peak())
 
 		m.Operations = max(m.Operations, len(nodes))
 		m.Least = max(m.Least, inputs+fused)
@@ -153,17 +170,12 @@ func (p builtProgram) workspace(backendKind string) int64 {
 	}
 }
 
-// addGroups adds the memory for a loss that compares several rows, as in DPO or GRPO: a lane's additional passes, the
-// KV cache for sampling, and the parameters of the reference model.
+// addGroups adds the memory for a loss that compares several rows, as in DPO or GRPO: the KV cache for sampling,
+// and the parameters of the reference model.
 func (m *Memory) addGroups(s *Session, settings Settings) {
-	more := int64(settings.Passes().Max-1) * m.Kept
-	m.Kept += more
-	m.Activations += more
-	m.Unfused += more
-
 	stack := s.units.stacks[0]
 	if settings.TaskType.Example() == tasks.Prompt {
-		tokens := settings.MicroBatchSize * settings.NumGenerations * slices.Max(settings.Passes().Lengths)
+		tokens := settings.MicroBatchSize * settings.NumGenerations * settings.LanePlan().Longest.Tokens
 		width := cmp.Or(stack.KVHeads*stack.HeadDim, s.model.config.Width)
 		kvCache := 4 * 2 * int64(tokens) * int64(stack.Count*width) // keys and values in float32
 		m.Activations = max(m.Activations, kvCache)
@@ -198,7 +210,7 @@ func (m *Memory) addDownloads(s *Session) {
 	}
 }
 
-// keeps reports whether the outputs of linear layers are saved for the backward pass instead of recomputed, for rows of a length.
+// keeps reports whether the outputs of linear layers are saved for the backward pass instead of recomputed, for a list of a length.
 // On a CPU, both ways give the same bits. Nothing is saved with gradient checkpointing, or on the Go backend. The gradient's
 // graph still contains the operations behind a saved value, and unlike XLA, the Go backend would run them anyway.
 func (s *Session) keeps(length int) bool {

@@ -12,6 +12,7 @@ import (
 
 	"carillon/families"
 	"carillon/job"
+	"carillon/job/layout"
 	"carillon/nn"
 )
 
@@ -31,8 +32,13 @@ func outlineOfGraph(be compute.Backend, method nn.Method, t task, build func(nn.
 	g := NewGraph(be, "outline")
 	defer g.Finalize()
 
+	shape := layout.Shape{Rows: 1, Size: layout.Size{Tokens: 1}, Texts: t.textsPerRow()}
+	if t.isEncoderDecoder {
+		shape.Targets = 1
+	}
+
 	err = try(func() error {
-		in := t.batchNodes(g, programKey{rows: 1, len: 1, target: 1})
+		in := t.batchNodes(g, shape)
 		o.params = nn.NewParams(g, method, func(d nn.Decl) *Node {
 			o.decls = append(o.decls, d)
 			return Parameter(g, d.Name, shapes.Make(dtypes.Float32, d.Shape...))

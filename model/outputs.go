@@ -2,63 +2,67 @@ package model
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
+	"carillon/job/layout"
 	"carillon/nn"
 )
 
 // inputs holds the graph's input nodes for a batch.
 type inputs struct {
-	tokens, labels, mask, positions *Node      // int32 [B, T]
-	decoderTokens, decoderLabels    *Node      // int32 [B, Td]; nil without a decoder
-	labelSets                       *Node      // for multi_label: int32 [B, labels], 1 if the row has the label, else 0
-	chunk                           *lossChunk // the tokens whose loss is computed, or nil for all tokens
+	input, target nn.Sequence // without embeddings; target is empty without a decoder
+	targets       *Node       // int32 [outputs of the head, task.targetWidth], or nil
+	chunk         *lossChunk  // the tokens whose loss is computed, or nil for all tokens
 }
 
-// targets returns the class or regression target of each row, int32 [B]. It is stored in the first column of labels.
-func (in inputs) targets() *Node { return Squeeze(Slice(in.labels, AxisRange(), AxisElem(0)), 1) }
+// output returns the sequence whose tokens have the labels.
+func (in inputs) output() nn.Sequence {
+	if in.target.Tokens != nil {
+		return in.target
+	}
+	return in.input
+}
 
-// batchNodes creates the graph's inputs for a batch, all of type int32:
-//   - the tokens, labels, mask and positions, stacked as [4, B, T]
-//   - for multi_label, the targets [B, labels]
-//   - for an encoder-decoder model, the decoder's tokens and labels, stacked as [2, B, Td]
-func (t task) batchNodes(g *Graph, key programKey) inputs {
-	batch := Parameter(g, "batch", shapes.Make(dtypes.Int32, 4, key.rows, key.len))
-	in := inputs{
-		tokens:    batchSlice(batch, 0),
-		labels:    batchSlice(batch, 1),
-		mask:      batchSlice(batch, 2),
-		positions: batchSlice(batch, 3),
+// batchNodes creates the graph's inputs for a batch. They are parts of one vector of int32, as arranged.flat returns it.
+func (t task) batchNodes(g *Graph, shape layout.Shape) (in inputs) {
+	in.input.Side = shape.Input()
+	fields := in.input.Fields(in.input.Side)
+	if shape.Targets > 0 {
+		in.target.Side = shape.Target()
+		fields = append(fields, in.target.Fields(in.target.Side)...)
+	}
+	if width := t.targetWidth(); width > 0 {
+		fields = append(fields, layout.Field[*Node]{Value: &in.targets, Dims: []int{t.headRows(shape), width}})
 	}
 
-	if t.head().labelSets {
-		in.labelSets = Parameter(g, "label_sets", shapes.Make(dtypes.Int32, key.rows, t.outputs))
+	size := 0
+	for _, f := range fields {
+		size += f.Size()
 	}
 
-	if key.target > 0 {
-		decoder := Parameter(g, "decoder", shapes.Make(dtypes.Int32, 2, key.rows, key.target))
-		in.decoderTokens = batchSlice(decoder, 0)
-		in.decoderLabels = batchSlice(decoder, 1)
+	batch := Parameter(g, "batch", shapes.Make(dtypes.Int32, size))
+	at := 0
+	for _, f := range fields {
+		*f.Value = Reshape(Slice(batch, AxisRange(at, at+f.Size())), f.Dims...)
+		at += f.Size()
 	}
 
+	in.input.Positions = in.input.Depths
 	return in
 }
 
-// batchSlice returns x[i] of x [n, B, T].
-func batchSlice(x *Node, i int) *Node {
-	dims := x.Shape().Dimensions
-	return Reshape(Slice(x, AxisElem(i)), dims[1], dims[2])
-}
+// flat returns the vector that batchNodes divides.
+func (a arranged) flat() []int32 { return slices.Concat(a.Input.Flat, a.Target.Flat, a.targets) }
 
 // runNodes holds the input nodes that all programs of a pass share.
 type runNodes struct {
 	inputs
 	dropout *Node // uint32 [3]: the two words of the random key, then 1 if dropout is on; nil without gradients
 	balance *Node // the weight of the load-balancing loss, or nil
-	at      *Node // uint32 [B]: the position in each row at which a prefill computes the logits
 	step    *Node // int32 [3, B]: each row's newest token, its position and its parent beam, in a generation step
 	states  *Node // [n, d]: the hidden states, for programs that run only the language model's head
 
@@ -83,17 +87,15 @@ func (b *unitGraph) runNodes() runNodes {
 	case gradients:
 		return b.trainingNodes()
 	default:
-		at := Parameter(b.graph, "at", shapes.Make(dtypes.Uint32, b.key.rows))
-		batch := b.session.task.batchNodes(b.graph, b.key.programKey)
-		return runNodes{at: at, inputs: batch}
+		return runNodes{inputs: b.session.task.batchNodes(b.graph, b.key.Shape)}
 	}
 }
 
 // stepNodes creates the input nodes of a generation step.
 func (b *unitGraph) stepNodes() (in runNodes) {
-	in.step = Parameter(b.graph, "step", shapes.Make(dtypes.Int32, stepInputs, b.key.rows))
+	in.step = Parameter(b.graph, "step", shapes.Make(dtypes.Int32, stepInputs, b.key.Rows))
 	if b.session.task.isEncoderDecoder {
-		in.mask = Parameter(b.graph, "mask", shapes.Make(dtypes.Int32, b.key.rows, b.key.len))
+		in.input.Mask = Parameter(b.graph, "mask", shapes.Make(dtypes.Int32, b.key.Rows, b.key.Tokens))
 	}
 	return in
 }
@@ -101,10 +103,10 @@ func (b *unitGraph) stepNodes() (in runNodes) {
 // headNodes creates the input nodes of a pass that runs only the language model's head.
 func (b *unitGraph) headNodes() (in runNodes) {
 	config := b.session.model.config
-	in.states = Parameter(b.graph, "states", shapes.Make(dtypes.Float32, b.key.rows, config.Width))
-	in.labels = Parameter(b.graph, "labels", shapes.Make(dtypes.Int32, b.key.rows))
+	in.states = Parameter(b.graph, "states", shapes.Make(dtypes.Float32, b.key.Rows, config.Width))
+	in.input.Labels = Parameter(b.graph, "labels", shapes.Make(dtypes.Int32, b.key.Rows))
 	if b.key.kind == headDrift {
-		in.baseLogits = Parameter(b.graph, "base_logits", shapes.Make(dtypes.Float32, b.key.rows, config.Vocab))
+		in.baseLogits = Parameter(b.graph, "base_logits", shapes.Make(dtypes.Float32, b.key.Rows, config.Vocab))
 	}
 	return in
 }
@@ -120,13 +122,13 @@ func (b *unitGraph) trainingNodes() (in runNodes) {
 		in.balance = Reshape(Parameter(g, "balance", balanceShape))
 	}
 
-	in.inputs = s.task.batchNodes(g, key)
+	in.inputs = s.task.batchNodes(g, key.Shape)
 	if s.task.name.HasGroups() {
 		in.weights = Parameter(g, "weights", s.rowOutputsShape(key))
 	}
 
 	if key.term > 0 {
-		in.baseLogits = Parameter(g, "base_logits", shapes.Make(dtypes.Float32, key.rows, key.outputLen(), s.model.config.Vocab))
+		in.baseLogits = Parameter(g, "base_logits", shapes.Make(dtypes.Float32, key.Rows, s.task.textOutputs(key), s.model.config.Vocab))
 		in.factor = Parameter(g, "factor", shapes.Make(dtypes.Float32, 1))
 	}
 	return in
@@ -141,7 +143,7 @@ func (b *unitGraph) outputs(p nn.Params, in runNodes) []*Node {
 	case gradients, lossOnly:
 		return b.lossOutputs(p, in)
 	case tokenEmbeddings:
-		return []*Node{arch.Embed(p, in.tokens)}
+		return []*Node{arch.Embed(p, in.input.Tokens)}
 	case headLogits:
 		return []*Node{arch.Logits(p, in.states)}
 	case headDrift:
@@ -181,14 +183,13 @@ func (b *unitGraph) lossOutputs(p nn.Params, in runNodes) []*Node {
 	return []*Node{loss, outputs}
 }
 
-// prefillOutputs returns the logits at one position of each row, and for an encoder-decoder model also the encoder's
+// prefillOutputs returns the logits at the last token of each row, and for an encoder-decoder model also the encoder's
 // mask. Both are repeated for each beam.
 func (b *unitGraph) prefillOutputs(p nn.Params, in runNodes) []*Node {
 	t := b.session.task
 	x, seq := t.hidden(b.session.model.arch, p, in.inputs)
 
-	virtualTokens := x.Shape().Dim(1) - b.key.outputLen()
-	x = nn.PickRows(x, AddScalar(ConvertDType(in.at, dtypes.Int32), int32(virtualTokens)))
+	x = nn.Poolings["last"](x, in.output())
 
 	all := []*Node{repeatRows(b.nextLogits(p, x), b.key.beams)}
 	if t.isEncoderDecoder {

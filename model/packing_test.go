@@ -8,13 +8,14 @@ import (
 
 	"carillon/backend"
 	"carillon/backend/backendtest"
+	"carillon/job/layout"
 	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/nn"
 	"carillon/shard"
 )
 
-var packedTask = task{name: tasks.CausalLM, packed: true}
+var packedTask = task{name: tasks.CausalLM, reading: layout.Reading{Separate: true}}
 
 // packRows puts the tokens of all rows of a batch into one row, a segment each, followed
 // by two tokens of padding.
@@ -135,7 +136,7 @@ func TestFirstTokenOfASegmentHasNoLoss(t *testing.T) {
 
 func TestSegmentsOutOfOrderAreRefused(t *testing.T) {
 	s := startTask(t, openModel(t, backendtest.Go(t), "gpt2"), methods.Full{}, packedTask)
-	for _, segments := range [][]int32{{1, 2, 1}, {2, 0, 1}, {1, -1, 1}} {
+	for _, segments := range [][]int32{{1, 2, 1}, {1, -1, 1}} {
 		_, _, err := s.Loss(shard.Batch{Rows: 1, Len: 3, Tokens: []int32{5, 6, 7}, Mask: segments}, nil)
 		if err == nil || !strings.Contains(err.Error(), "comes after segment") {
 			t.Errorf("segments %v: %v", segments, err)

@@ -23,6 +23,7 @@ type pass struct {
 	key     programKey
 	trained *trainables             // the session's trainable parameters, or those of its reference model
 	fixed   []compute.Buffer        // the inputs that all programs share
+	input   arranged                // the batch; zero in a generation step
 	tokens  []int32                 // the tokens of the batch, or of a generation step
 	live    map[compute.Buffer]bool // the buffers that the pass owns, and frees when it is closed
 	site    uint32                  // the next unused dropout site

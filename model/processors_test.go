@@ -12,6 +12,8 @@ import (
 	"carillon/backend/backendtest"
 	"carillon/internal/testtool"
 	"carillon/job"
+	"carillon/job/layout"
+	"carillon/job/tasks"
 	"carillon/methods"
 	"carillon/nn"
 )
@@ -25,20 +27,35 @@ var committedHashes = []struct {
 	method nn.Method
 	hash   string
 }{
-	{"gpt2", loraWithDropout, "188ac3d83b06e1d7"},
-	{"bert-cls", loraWithDropout, "3075e2c4e2adcb92"},
-	{"t5", loraWithDropout, "24249303eab9a894"},
-	{"llama", loraWithDropout, "4ae35652fb242b4b"},
-	{"qwen3", methods.Full{}, "d319d3b096a52f26"},
-	{"families/models/gemma2", loraWithDropout, "f8d82d8f5f8ed430"},
-	{"families/models/gemma4-e", loraWithDropout, "194d26174a04450c"},
-	{"families/models/ministral3", loraWithDropout, "c6b12eee5630a556"},
-	{"families/models/lfm2", methods.Full{}, "9c76956882d6790d"},
-	{"families/models/qwen3_5", methods.Full{}, "65564ef7083089b5"},
-	{"families/models/modernbert-cls", methods.Full{}, "ef578906eb42a28d"},
-	{"families/models/mpnet-cls", methods.Full{}, "169de502e121e020"},
-	{"families/models/mixtral", loraOf(onExperts), "6f9a3c2ea2f05d7e"},
-	{"families/models/granitemoe", methods.Full{}, "135bb4790b062c42"},
+	{"gpt2", loraWithDropout, "094d067c007f4b03"},
+	{"bert-cls", loraWithDropout, "7eb5afb1862911d4"},
+	{"t5", loraWithDropout, "f0029877254b9939"},
+	{"llama", loraWithDropout, "295e570b74934d4e"},
+	{"qwen3", methods.Full{}, "d1e27bd5ca141398"},
+	{"families/models/gemma2", loraWithDropout, "ed01e78835164ca6"},
+	{"families/models/gemma4-e", loraWithDropout, "9f8af7bd2933a77b"},
+	{"families/models/ministral3", loraWithDropout, "5d86c7ecb3d276fc"},
+	{"families/models/lfm2", methods.Full{}, "84b835714eecc2a7"},
+	{"families/models/qwen3_5", methods.Full{}, "aeb0d792318b39cc"},
+	{"families/models/modernbert-cls", methods.Full{}, "6ab2bfb53485e58f"},
+	{"families/models/mpnet-cls", methods.Full{}, "d7b64c7770e23c2b"},
+	{"families/models/mixtral", loraOf(onExperts), "86d4fc88dff56b0b"},
+	{"families/models/granitemoe", methods.Full{}, "4b71887b578fdf7a"},
+}
+
+// listHash returns the fingerprint of a list of twice the given length, whose texts share their beginning if the model allows it.
+func listHash(s *Session, length int) (string, error) {
+	shape := layout.Shape{Rows: 1, Size: layout.Size{Tokens: 2 * length}, Texts: 3, Longest: layout.Size{Tokens: length}, Chunk: 16}
+	if s.model.arch.Describe().Causal {
+		shape.Shared = length / 2
+	}
+	if s.task.isEncoderDecoder {
+		shape.Targets = length
+		shape.Longest.Targets = length
+	}
+
+	sums, errs := Fingerprints([]*Session{s}, []layout.Shape{shape}, 7, 1)
+	return fmt.Sprintf("%x", sums[0][:8]), errs[0]
 }
 
 func TestSameBitsOnAllProcessors_XLA(t *testing.T) {
@@ -50,30 +67,28 @@ func TestSameBitsOnAllProcessors_XLA(t *testing.T) {
 			if m.isRecurrent(0) {
 				length = 70 // two chunks
 			}
-			sum, err := startSession(t, m, c.method).fingerprint(2, []int{length}, 24, 7, 1)
-			if got := fmt.Sprintf("%x", sum[:8]); err != nil || got != c.hash {
+			if got, err := listHash(startSession(t, m, c.method), length); err != nil || got != c.hash {
 				t.Errorf("hash %s, want %s; error %v", got, c.hash, err)
 			}
 		})
 	}
 }
 
-// Blockwise attention on a packed row gives the same bits on all processors. A node with little memory recomputes
+// Blockwise attention on a list gives the same bits on all processors. A node with little memory recomputes
 // its activations, and must still agree with the others.
 func TestLongRowsGiveTheSameBitsOnAllProcessors_XLA(t *testing.T) {
-	const want = "c6fa6084bc59bf60"
+	const want = "7cac52de0dd872b3"
 
 	testtool.Long(t)
 	backendtest.EachCPU(t, "granite", func(t *testing.T, be *backend.Backend) {
 		// Only the runs on one thread recompute. They have programs of their own anyway.
-		packed := packedTask
+		packed := task{name: tasks.CausalLM}
 		if strings.HasSuffix(t.Name(), "x_1") {
 			packed.recomputeFrom = job.AllLengths
 		}
 		s := startTask(t, openLong(t, be, "granite").Model, methods.Full{}, packed)
 
-		sum, err := s.fingerprint(1, []int{job.MaxDenseAttention + 16}, 0, 7, 1)
-		if got := fmt.Sprintf("%x", sum[:8]); err != nil || got != want {
+		if got, err := listHash(s, job.MaxDenseAttention); err != nil || got != want {
 			t.Errorf("hash %s, want %s; error %v", got, want, err)
 		}
 	})

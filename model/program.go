@@ -11,6 +11,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/backend"
+	"carillon/job/layout"
 	"carillon/nn"
 )
 
@@ -27,37 +28,33 @@ const (
 	keysValues                         // the keys and values of each block
 	headLogits                         // the logits [n, V] for given hidden states [n, d]
 	headDrift                          // the losses and KL divergence, given hidden states, labels and another model's logits
-	firstLogits                        // prefill: [B, V] at one position of each row, and the KV cache
+	firstLogits                        // prefill: [B, V] at the last token of each row, and the KV cache
 	stepLogits                         // generation step: [B, V] after one more token of each row, and the KV cache
 )
 
 // programKey identifies the kind and the shape of a pass. Passes with equal keys share their programs.
 type programKey struct {
-	kind      programKind
-	rows, len int
-	target    int  // length of the decoder's rows, or 0 without a decoder
-	slots     int  // capacity of the KV cache, in tokens
-	beams     int  // rows generated per prompt; a generation step reorders its rows if this is above 1
-	logProbs  bool // whether generation returns log-probabilities at the task's temperature instead of logits
-	term      int  // 0 for the task's own loss, or i+1 for the auxiliary loss lossTerms[i]
+	kind         programKind
+	layout.Shape      // in a generation step, Tokens is the length of an encoder's rows, or else 0
+	slots        int  // capacity of the KV cache, in tokens
+	beams        int  // rows generated per prompt; a generation step reorders its rows if this is above 1
+	logProbs     bool // whether generation returns log-probabilities at the task's temperature instead of logits
+	term         int  // 0 for the task's own loss, or i+1 for the auxiliary loss lossTerms[i]
 }
 
 func (k programKey) String() string {
 	if k.kind == stepLogits {
-		return fmt.Sprintf("one token for each of %d rows of %d tokens", k.rows, k.slots)
+		return fmt.Sprintf("one token for each of %d rows of %d tokens", k.Rows, k.slots)
 	}
-	if k.target > 0 {
-		return fmt.Sprintf("%d x %d tokens and %d targets", k.rows, k.len, k.target)
-	}
-	return fmt.Sprintf("%d x %d tokens", k.rows, k.len)
+	return k.Shape.String()
 }
 
-// outputLen returns the number of positions per row that have logits. In an encoder-decoder model they are the decoder's.
-func (k programKey) outputLen() int {
-	if k.target > 0 {
-		return k.target
+// textOutputs returns the number of positions in a row that have logits, without virtual tokens.
+func (t task) textOutputs(key programKey) int {
+	if t.isEncoderDecoder {
+		return key.Targets
 	}
-	return k.len
+	return key.Tokens - t.reading.Virtual
 }
 
 // unitKey identifies the forward program or the gradient program of a unit.
@@ -165,9 +162,9 @@ func (s *Session) build(g *Graph, key unitKey, inputShapes values[shapes.Shape],
 	// or a classifier's accuracy, the unit also has a forward program. The gradient program recomputes those outputs,
 	// so that forward program need not save activations.
 	isLast := key.Unit == s.units.last(key.kind)
-	u.Keep = key.kind == gradients && !key.gradient && s.keeps(key.len) && !isLast
+	u.Keep = key.kind == gradients && !key.gradient && s.keeps(key.Tokens) && !isLast
 
-	in.chunk = b.newLossChunk(number, v.in)
+	in.chunk = b.newLossChunk(number, in.output().Index)
 	if in.chunk != nil {
 		u.In = []*Node{in.chunk.gather(v.in[0])}
 	}
@@ -187,7 +184,7 @@ func (s *Session) build(g *Graph, key unitKey, inputShapes values[shapes.Shape],
 		outputs[0] = ConvertDType(outputs[0], dtypes.BFloat16)
 	}
 
-	newCache := cacheNodes(key.programKey, cache)
+	newCache := s.task.cacheNodes(key.programKey, cache)
 	p.cached = len(newCache)
 
 	// Update the KV cache in place, except in beam search, which has to copy it to reorder the rows.

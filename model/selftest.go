@@ -7,14 +7,15 @@ import (
 	"github.com/gomlx/compute"
 
 	"carillon/backend"
+	"carillon/job/layout"
 	"carillon/job/rng"
 )
 
 // SelfTest returns a hash of the loss and the gradient of a test batch. It runs the job's programs with fixed
 // values in place of the trainable parameters, which it neither reads nor changes. A healthy device therefore
 // returns the same hash at every step. The session must not be used concurrently with SelfTest.
-func (s *Session) SelfTest(rows, length, target int, seed uint64) (hash []byte, err error) {
-	key := rng.NewKey(seed, rng.ForFingerprint, uint64(rows))
+func (s *Session) SelfTest(shape layout.Shape, seed uint64) (hash []byte, err error) {
+	key := rng.NewKey(seed, rng.ForFingerprint)
 	weights, free, err := s.trainables.testWeights(key)
 	defer func() { err = errors.Join(err, free()) }()
 	if err != nil {
@@ -24,13 +25,7 @@ func (s *Session) SelfTest(rows, length, target int, seed uint64) (hash []byte, 
 	previous := s.swapWeights(weights)
 	defer s.swapWeights(previous)
 
-	t := testBatch{
-		session: s,
-		key:     key,
-		rows:    rows,
-		target:  target,
-	}
-	return t.hashGradient(t.input(length))
+	return testBatch{session: s, key: key}.hashGradient(shape)
 }
 
 // swapWeights makes the programs read other buffers as their trainable parameters.

@@ -2,6 +2,7 @@ package model
 
 import (
 	"carillon/job"
+	"carillon/job/layout"
 	"carillon/methods"
 )
 
@@ -15,7 +16,7 @@ type Settings struct {
 	job.Batching
 	job.AllReduce
 
-	// DeviceDefaults apply where the recipe leaves bf16 or gradient_checkpointing unset. ForBackend chooses them.
+	// DeviceDefaults apply where the recipe leaves bf16, flash_attention or gradient_checkpointing unset. ForBackend chooses them.
 	DeviceDefaults job.DeviceSettings
 	// Mixed says that other kinds of backend may share the job.
 	Mixed bool
@@ -49,9 +50,14 @@ func (s Settings) Options() Options {
 	return Options{ReinitWeights: s.ReinitWeights, Seed: s.Seed, Bits: s.BaseBits()}
 }
 
-// Passes returns the shapes of the batches that a lane computes gradients for.
-func (s Settings) Passes() job.Passes {
-	return s.Batching.Passes(s.Objective, s.SequenceLen)
+// LanePlan returns the shapes of the job's lanes (job.Spec.LanePlan).
+func (s Settings) LanePlan() layout.Plan { return s.spec().LanePlan() }
+
+// spec returns a spec with the sections that decide the lanes and the device settings.
+func (s Settings) spec() job.Spec {
+	spec := job.Spec{Model: s.Model, Tokenization: s.Tokenization, Objective: s.Objective, Tuning: s.Tuning, Batching: s.Batching}
+	spec.Mixed = s.Mixed
+	return spec
 }
 
 // ForMethod returns the settings that methods.New needs.

@@ -36,11 +36,11 @@ import (
 // those bytes. Each process checks the hash before it maps the file. The directory keeps only one such file.
 type sharedWeights struct {
 	memory mmap.MMap
-	layout layout
+	layout fileLayout
 }
 
-// layout describes the file of sharedWeights.
-type layout struct {
+// fileLayout describes the file of sharedWeights.
+type fileLayout struct {
 	decls []nn.Decl
 	at    []int  // offset of each parameter, in bytes
 	size  int    // total size of the parameters, in bytes
@@ -53,7 +53,7 @@ const (
 	spareDisk = 1 << 30
 )
 
-func (m *Model) layout() (l layout, err error) {
+func (m *Model) layout() (l fileLayout, err error) {
 	base, err := m.Hash()
 	if err != nil {
 		return l, err
@@ -181,7 +181,7 @@ func (m *Model) mapShared() (*sharedWeights, error) {
 // replaceShared deletes all files of shared weights, and writes the file for this model. It does nothing if
 // another process has written the file meanwhile. oldInfo describes the damaged file that the caller found, and is nil
 // if the file was missing.
-func (m *Model) replaceShared(l layout, path string, lock *flock.Flock, oldInfo fs.FileInfo) error {
+func (m *Model) replaceShared(l fileLayout, path string, lock *flock.Flock, oldInfo fs.FileInfo) error {
 	if err := lock.Lock(); err != nil {
 		return err
 	}
@@ -216,7 +216,7 @@ func removeShared(dir string) error {
 
 // open checks the file's hash, and maps the file. It hashes with ordinary reads, which report a disk failure as
 // an error. The same failure in mapped memory would crash the process.
-func (l layout) open(path string) (*sharedWeights, error) {
+func (l fileLayout) open(path string) (*sharedWeights, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -244,7 +244,7 @@ func (l layout) open(path string) (*sharedWeights, error) {
 }
 
 // write writes the file atomically.
-func (m *Model) write(l layout, path string) error {
+func (m *Model) write(l fileLayout, path string) error {
 	f, err := os.Create(path + ".part")
 	if err != nil {
 		return err
@@ -262,7 +262,7 @@ func (m *Model) write(l layout, path string) error {
 }
 
 // writeTo writes the parameters and their hash.
-func (m *Model) writeTo(f io.Writer, l layout) error {
+func (m *Model) writeTo(f io.Writer, l fileLayout) error {
 	buf := bufio.NewWriterSize(f, 1<<20)
 	sum := sha256.New()
 	out := io.MultiWriter(buf, sum)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"carillon/backend"
+	"carillon/job/rng"
 	"carillon/model/decoding"
 	"carillon/shard"
 
@@ -121,18 +122,8 @@ func (b *textBatch) prefill() ([]float32, error) {
 		return nil, err
 	}
 
-	key := b.session.task.key(programKey{kind: firstLogits}, b.in)
-	key.slots = b.slots
-	key.beams = b.beams
-	key.logProbs = b.logProbs
-
-	// Tell the program at which position of each row to compute the logits.
-	extra := make([]uint32, b.in.Rows)
-	for r := range extra {
-		extra[r] = uint32(b.positions[r*b.beams])
-	}
-
-	r, err := b.session.startBatch(key, b.in, extra)
+	key := programKey{kind: firstLogits, slots: b.slots, beams: b.beams, logProbs: b.logProbs}
+	r, err := b.session.startBatch(key, b.session.task.inRows(b.in), rng.Key{})
 	if err != nil {
 		return nil, err
 	}
@@ -150,9 +141,10 @@ func (b *textBatch) step(tokens, parentRows []int32) ([]float32, error) {
 	}
 
 	// A step only needs to know whether there are several beams, so all beam counts above 1 get the same key.
-	key := programKey{kind: stepLogits, rows: len(b.positions), slots: b.slots, beams: min(b.beams, 2), logProbs: b.logProbs}
+	key := programKey{kind: stepLogits, slots: b.slots, beams: min(b.beams, 2), logProbs: b.logProbs}
+	key.Rows = len(b.positions)
 	if len(b.mask) > 0 {
-		key.len = backend.ShapesOf(b.mask)[0].Dim(1)
+		key.Tokens = backend.ShapesOf(b.mask)[0].Dim(1)
 	}
 
 	r := b.session.newPass(key)

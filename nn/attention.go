@@ -44,32 +44,21 @@ func MergeHeads(x *Node) *Node {
 	return Reshape(TransposeAllAxes(x, 0, 2, 1, 3), s.Dim(0), s.Dim(2), s.Dim(1)*s.Dim(3))
 }
 
-// Distances returns the key position minus the query position, int32 [B or 1, t, n], for t new tokens and n keys.
-// The last keys are those of the new tokens. A distance is 0 for a token's own key, and negative for earlier keys.
-func Distances(p Params, t, n int) *Node {
-	if c := p.b.cache; c.stepping() {
-		// In a generation step the keys come from the KV cache. The new token's key is not the last one: it is at
-		// index c.Slot of the cache, and the slots after it are empty. Any other keys (n-slots) precede the cache.
-		b := c.Slot.Shape().Dim(0)
-		slots := c.SelfAttention[0].Shape().Dim(2)
-		ownKey := Reshape(AddScalar(c.Slot, int32(n-slots)), b, 1, 1)
-		return Sub(Iota(p.b.graph, shapes.Make(dtypes.Int32, b, 1, n), 2), BroadcastToDims(ownKey, b, 1, n))
+// distancesBetween returns the key's position minus the query's, int32 [B, Q, prefixLen+T]. The first prefixLen keys come from prefix
+// tuning, and precede each text.
+func distancesBetween(queries, keys Sequence, prefixLen int) *Node {
+	positions := keys.Depths
+	if prefixLen > 0 {
+		prefix := AddScalar(indices(positions.Graph(), 1, positions.Shape().Dim(0), prefixLen), int32(-prefixLen))
+		positions = Concatenate([]*Node{prefix, positions}, 1)
 	}
-
-	square := shapes.Make(dtypes.Int32, 1, t, n)
-	return Sub(AddScalar(Iota(p.b.graph, square, 2), int32(t-n)), Iota(p.b.graph, square, 1))
+	return Sub(ExpandDims(positions, 1), ExpandDims(queries.Depths, -1))
 }
 
-// HideLater returns the causal attention bias [B or 1, 1, t, n] for the result of Distances. The bias is 0 for a
-// token's own key and earlier keys, and a large negative number for later keys. A positive window selects
-// sliding-window attention: a token then sees at most that many keys, including its own (Jiang et al., 2023,
+// hideFar returns the bias [B, 1, t, n] that hides the keys outside the sliding window, for distances [B, t, n] (Jiang et al., 2023,
 // https://arxiv.org/abs/2310.06825).
-func HideLater(distances *Node, window int) *Node {
-	seen := LessOrEqual(distances, ZerosLike(distances))
-	if window > 0 {
-		seen = LogicalAnd(seen, GreaterThan(distances, Scalar(distances.Graph(), dtypes.Int32, -window)))
-	}
-	return hideUnless(seen, 0)
+func (sc Scores) hideFar(distances *Node) *Node {
+	return hideUnless(LessThan(Abs(distances), integer(distances.Graph(), sc.Window)), 0)
 }
 
 // hideUnless converts the boolean mask visible [B, T, n] into an attention bias [B, 1, T, prefixLen+n]: 0 for true,
@@ -84,35 +73,17 @@ func hideUnless(visible *Node, prefixLen int) *Node {
 	return ExpandDims(bias, 1)
 }
 
-// causalMask returns the bias [B, 1, t, n] that Attention adds to the scores of t tokens and n keys:
-// it hides later keys, padding, and the other examples in a packed row. The first n-t keys come from prefix tuning.
-func causalMask(p Params, s Sequence, t, n, window int) *Node {
-	later := HideLater(Distances(p, t, n), window)
-	if s.Mask == nil {
-		// A generation step has no padding to hide.
-		return later
+// hideOtherTexts returns the bias [B, 1, Q or 1, prefixLen+T] with which each query sees only its own text, and the prefix.
+func hideOtherTexts(queries, keys Sequence, prefixLen int) *Node {
+	if keys.isPacked() {
+		return hideUnless(Equal(ExpandDims(queries.Mask, -1), ExpandDims(keys.Mask, 1)), prefixLen)
 	}
-	return Add(later, PaddingMask(s, n-t))
+	return PadZeros(hidePadding(keys.Mask), 3, prefixLen, 0)
 }
 
-// PaddingMask returns an attention bias [B, 1, 1, prefixLen+T] that hides padding. The first prefixLen keys come
-// from prefix tuning, and are always visible. For packed rows the bias is [B, 1, T, prefixLen+T], and also hides
-// the other examples in the row.
-func PaddingMask(s Sequence, prefixLen int) *Node {
-	if s.Packed {
-		return hideUnless(Equal(ExpandDims(s.Mask, -1), ExpandDims(s.Mask, 1)), prefixLen)
-	}
-	return hideUnless(ExpandDims(GreaterThan(s.Mask, ZerosLike(s.Mask)), 1), prefixLen)
-}
-
-// Attention returns softmax(scale·q·kᵀ + bias)·v [B, H, T, hd] for q [B, H, T, hd], k and
-// v [B, KV, S, hd] and bias [B or 1, H or 1, T or 1, S] (Vaswani et al., 2017,
-// https://arxiv.org/abs/1706.03762). With fewer key heads than query heads, H/KV
-// neighbouring query heads share one (grouped-query attention: Ainslie et al., 2023,
-// https://arxiv.org/abs/2305.13245). The query heads of a group are multiplied with their shared key head in a
-// single matmul, so the keys and values need not be repeated.
-func Attention(q, k, v, bias *Node, scale float64) *Node {
-	return Scores{Scale: scale}.attention(q, k, v, bias)
+// hidePadding returns the bias [B, 1, 1, T] that hides the keys whose mask (int32 [B, T]) is 0.
+func hidePadding(mask *Node) *Node {
+	return hideUnless(ExpandDims(GreaterThan(mask, ZerosLike(mask)), 1), 0)
 }
 
 // Scores holds the options for computing attention scores.
@@ -120,8 +91,18 @@ type Scores struct {
 	Scale  float64 // the factor of q·kᵀ
 	Cap    float64 // limit for soft capping, which applies before the mask; 0: none
 	Window int     // a token attends only to keys at a distance below Window; 0: no window
+	Causal bool    // whether a token attends only to itself and to earlier tokens
+
+	// Bias returns a relative position bias [B, H, t, n] for distances [B, t, n], as RelativeBias.Of does. It may be nil.
+	Bias func(distances *Node) *Node
 }
 
+// attention returns softmax(scale·q·kᵀ + bias)·v [B, H, T, hd] for q [B, H, T, hd], k and
+// v [B, KV, S, hd] and bias [B or 1, H or 1, T or 1, S] (Vaswani et al., 2017,
+// https://arxiv.org/abs/1706.03762). With fewer key heads than query heads, H/KV
+// neighbouring query heads share one (grouped-query attention: Ainslie et al., 2023,
+// https://arxiv.org/abs/2305.13245). The query heads of a group are multiplied with their shared key head in a
+// single matmul, so the keys and values need not be repeated.
 func (sc Scores) attention(q, k, v, bias *Node) *Node {
 	kv := k.Shape().Dim(1)
 	if kv == q.Shape().Dim(1) {

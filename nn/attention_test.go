@@ -23,11 +23,13 @@ func TestGroupedQueryAttentionEqualsCopiedKeys(t *testing.T) {
 		v := Cos(wave(2, 7))
 		bias := Slice(wave(1, 5), AxisRange(), AxisRange(), AxisRange(), AxisRange(0, 7)) // [2, 1, 5, 7]
 
+		scores := Scores{Scale: 0.3}
+
 		// copies repeats the key heads as 0 0 0 1 1 1.
 		copies := func(x *Node) *Node {
 			return Reshape(BroadcastToDims(ExpandDims(x, 2), 2, 2, 3, 7, 8), 2, 6, 7, 8)
 		}
-		return []*Node{Attention(q, k, v, bias, 0.3), Attention(q, copies(k), copies(v), bias, 0.3)}
+		return []*Node{scores.attention(q, k, v, bias), scores.attention(q, copies(k), copies(v), bias)}
 	})
 
 	out := exec.MustCall()
@@ -45,8 +47,8 @@ func TestWindowMask(t *testing.T) {
 	const length, lead, window = 5, 2, 3
 	out, err := CallOnce(backendtest.Go(t).Compute(), func(mask *Node) *Node {
 		p := NewParams(mask.Graph(), noMethod{}, nil, nil)
-		return causalMask(p, Sequence{Mask: mask}, length, lead+length, window)
-	}, [][]int32{{1, 1, 1, 1, 1}, {0, 1, 1, 1, 1}})
+		return Scores{Causal: true, Window: window}.selfBias(p, Sequence{}, length, lead+length)
+	}, [][]int32{{1, 1, 1, 1, 1}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +56,6 @@ func TestWindowMask(t *testing.T) {
 	bias := tensors.MustCopyFlatData[float32](out)
 	for row, want := range [][]string{
 		{"xxx....", ".xxx...", "..xxx..", "...xxx.", "....xxx"},
-		{"xx.....", ".x.x...", "...xx..", "...xxx.", "....xxx"}, // the first token is padding
 	} {
 		for i, line := range want {
 			seen := []byte{}

@@ -1,17 +1,15 @@
 package nn
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/job"
 )
-
-// isLong reports whether the rows are long enough to need blockwise attention. The virtual tokens of prompt tuning
-// do not count toward the length.
-func (s Sequence) isLong() bool { return s.Tokens.Shape().Dim(1) > job.MaxDenseAttention }
 
 // blockSize returns the number of queries in a block, for a row of t tokens. Changing it changes the rounding, and
 // so the trained weights.
@@ -22,11 +20,14 @@ func (s Sequence) isLong() bool { return s.Tokens.Shape().Dim(1) > job.MaxDenseA
 func blockSize(t int) int {
 	const (
 		blocks   = 16
-		smallest = 256
+		smallest = 128
 		largest  = 1024
 	)
 
-	return min(max(job.PaddedLength(t)/blocks, smallest), largest)
+	if t <= largest {
+		return smallest
+	}
+	return min(max(job.PaddedLength(t)/blocks, 2*smallest), largest)
 }
 
 // blockwise is self-attention that never holds the scores or the mask of a whole row. It takes one block of queries at a time,
@@ -37,36 +38,14 @@ func blockSize(t int) int {
 // t the query, s the key, and d the head's width.
 type blockwise struct {
 	Scores
-	causal bool
-	size   int // number of queries in a block
-	prefix int // number of keys that prefix tuning has put before the tokens' keys
-
-	// segments (float32 [B, prefix+T]) holds the number of the example that each token of a row belongs to. A token
-	// attends only to tokens with the same number, and to the prefix.
-	segments *Node
+	sequence Sequence
+	length   int // number of tokens in a row
+	prefix   int // number of keys that prefix tuning has put before the tokens' keys
 }
 
-// These constants name the values of newBlockwise's causal argument.
-const (
-	causalMasking        = true
-	bidirectionalMasking = false
-)
-
-// newBlockwise returns the attention of a sequence to the keys k [B, KV, prefix+T, hd].
-func newBlockwise(s Sequence, k *Node, sc Scores, causal bool) blockwise {
-	t := s.Mask.Shape().Dim(1)
-	prefix := k.Shape().Dim(2) - t
-
-	// Padding has the number 0 in the mask, and is treated as a segment of its own. That way even a padding token
-	// sees at least one key: its own.
-	segments := s.Mask
-	if !s.Packed {
-		// The mask numbers the two texts of a pair 1 and 2. They must see each other, so put both in segment 1.
-		segments = MinScalar(segments, int32(1))
-	}
-	segments = ConvertDType(PadZeros(segments, 1, prefix, 0), dtypes.Float32)
-
-	return blockwise{Scores: sc, causal: causal, size: blockSize(t), prefix: prefix, segments: segments}
+// newBlockwise returns the attention of a sequence with rows of t tokens.
+func newBlockwise(s Sequence, t, prefix int, sc Scores) blockwise {
+	return blockwise{Scores: sc, sequence: s, length: t, prefix: prefix}
 }
 
 // apply returns the attention [B, H, T, hd] for q [B, H, T, hd], and k and v [B, KV, prefix+T, hd].
@@ -96,7 +75,7 @@ func (a blockwise) forward(q, k, v *Node) (y, logSumExp *Node) {
 	var outputs, logSumExps []*Node
 	previous := []*Node{q}
 
-	for _, b := range a.blocks() {
+	for _, b := range a.blocks(a.sequence, a.length, a.prefix) {
 		b.waitFor(previous...)
 
 		scores := softCap(einsum(b.queryRows(q), b.keyRows(k), "bhgtd", "bhsd", "bhgts"), a.Cap)
@@ -136,7 +115,7 @@ func (a blockwise) backward(q, k, v, y, logSumExp, dy *Node) (dq, dk, dv *Node) 
 	dv = ZerosLike(v)
 	previous := []*Node{mean}
 
-	for _, b := range a.blocks() {
+	for _, b := range a.blocks(a.sequence, a.length, a.prefix) {
 		b.waitFor(previous...)
 		queries := b.queryRows(q)
 		keys := b.keyRows(k)
@@ -165,9 +144,11 @@ func (a blockwise) backward(q, k, v, y, logSumExp, dy *Node) (dq, dk, dv *Node) 
 // hide returns a block's scores with maskValue where a query must not see a key. axes names the axes of the scores.
 func (a blockwise) hide(b attentionBlock, scores *Node, axes string) *Node {
 	g := scores.Graph()
-	rows := a.segments.Shape().Dim(0)
+	s := a.sequence
+	rows := scores.Shape().Dim(0)
 
-	// along reshapes x[:, from:to] so that it lies on the named axis of the scores, and broadcasts over the others.
+	// along reshapes x[:, from:to] so that it lies on the named axis of the scores, and broadcasts over the others. Index i of x is
+	// that of key i, so the tokens follow the prefix.
 	along := func(axis string, x *Node, from, to int) *Node {
 		dims := []int{rows, 1, 1, 1, 1}
 		dims[strings.Index(axes, axis)] = to - from
@@ -175,44 +156,54 @@ func (a blockwise) hide(b attentionBlock, scores *Node, axes string) *Node {
 	}
 	ofKeys := func(x *Node) *Node { return along("s", x, b.keys.from, b.keys.to) }
 	ofQueries := func(x *Node) *Node { return b.inTurn(along("t", x, a.prefix+b.queries.from, a.prefix+b.queries.to)) }
+	afterPrefix := func(x *Node) *Node { return ConvertDType(PadZeros(x, 1, a.prefix, 0), dtypes.Float32) }
 
-	// The barrier makes XLA store the positions in memory. On a CPU, reading them is faster than recomputing them.
-	positions := OptimizationBarrier(Iota(g, a.segments.Shape(), 1))
-	key := ofKeys(positions)
-	query := ofQueries(positions)
+	// The barrier makes XLA store the indices in memory. On a CPU, reading them is faster than recomputing them.
+	index := OptimizationBarrier(Iota(g, shapes.Make(dtypes.Float32, rows, a.prefix+a.length), 1))
+	isPrefix := LessThan(index, Scalar(g, dtypes.Float32, a.prefix))
+	positions := index
 
-	seen := Equal(ofQueries(a.segments), ofKeys(a.segments))
-	if b.keys.from < a.prefix {
-		seen = LogicalOr(seen, LessThan(key, Scalar(g, dtypes.Float32, a.prefix)))
+	var seen *Node
+	switch {
+	case !a.Causal:
+		// Padding has the number 0, and so is a text of its own. That way even a padding token sees at least one key.
+		texts := afterPrefix(s.Mask)
+		seen = Equal(ofQueries(texts), ofKeys(texts))
+		if b.keys.from < a.prefix {
+			seen = LogicalOr(seen, ofKeys(isPrefix))
+		}
+	case s.isPacked():
+		ends := AddScalar(Where(isPrefix, Scalar(g, dtypes.Float32, a.length), afterPrefix(s.Ends)), a.prefix)
+		seen = LogicalAnd(LessOrEqual(ofKeys(index), ofQueries(index)), LessThan(ofQueries(index), ofKeys(ends)))
+		positions = Where(isPrefix, index, AddScalar(afterPrefix(s.Depths), a.prefix))
+	default:
+		seen = LessOrEqual(ofKeys(index), ofQueries(index))
 	}
-	if a.causal {
-		seen = LogicalAnd(seen, LessOrEqual(key, query))
-	}
+
 	if a.Window > 0 {
-		seen = LogicalAnd(seen, LessThan(Abs(Sub(key, query)), Scalar(g, dtypes.Float32, a.Window)))
+		distances := Abs(Sub(ofKeys(positions), ofQueries(positions)))
+		seen = LogicalAnd(seen, LessThan(distances, Scalar(g, dtypes.Float32, a.Window)))
 	}
 
 	return Where(BroadcastToDims(seen, scores.Shape().Dimensions...), scores, Scalar(g, dtypes.Float32, maskValue))
 }
 
-// blocks divides the queries into blocks, and finds the range of keys that each block needs. A sliding window
-// excludes the keys that are too far from all of the block's queries. Causal attention excludes the keys after the
-// block's last query.
-func (a blockwise) blocks() []attentionBlock {
-	t := a.segments.Shape().Dim(1) - a.prefix
+// blocks divides t queries into blocks, and finds the range of keys that each block needs. Causal attention excludes the keys after
+// the block's last query. A sliding window, and the limit on a text's length, exclude those that are too far from all of its queries.
+func (sc Scores) blocks(s Sequence, t, prefix int) (blocks []attentionBlock) {
+	// In a list, shared tokens and the prefix may lie anywhere before the rest of a text.
+	reach := prefix + t
+	if !s.isPacked() || (!s.isShared() && prefix == 0) {
+		reach = min(cmp.Or(sc.Window, reach), cmp.Or(s.Side.Longest, reach)) - 1
+	}
 
-	var blocks []attentionBlock
-	for from := 0; from < t; from += a.size {
-		queries := span{from: from, to: min(t, from+a.size)}
+	size := blockSize(t)
+	for from := 0; from < t; from += size {
+		queries := span{from: from, to: min(t, from+size)}
 
-		keys := span{from: 0, to: a.prefix + t}
-		if a.Window > 0 {
-			reach := a.Window - 1
-			keys.from = max(keys.from, a.prefix+queries.from-reach)
-			keys.to = min(keys.to, a.prefix+queries.to+reach)
-		}
-		if a.causal {
-			keys.to = a.prefix + queries.to
+		keys := span{from: max(0, prefix+queries.from-reach), to: prefix + min(t, queries.to+reach)}
+		if sc.Causal {
+			keys.to = prefix + queries.to
 		}
 
 		blocks = append(blocks, attentionBlock{queries: queries, keys: keys})
@@ -222,6 +213,8 @@ func (a blockwise) blocks() []attentionBlock {
 
 // span is the range of indices [from, to).
 type span struct{ from, to int }
+
+func (s span) len() int { return s.to - s.from }
 
 // attentionBlock is some consecutive queries, and the keys that any of them can see.
 type attentionBlock struct {

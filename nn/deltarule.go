@@ -8,7 +8,7 @@ import (
 
 // DeltaRule holds the inputs of the gated delta rule, a form of linear attention (Yang et al., 2025,
 // https://arxiv.org/abs/2412.06464, section 3). Each head has a state S [dk, dv], which is zero where a segment
-// begins. A segment is one example of a packed row, or else the whole row. For each token:
+// begins. A segment is one text of a row. For each token:
 //
 //	S ← exp(Decay)·S,   S ← S + Beta·k(v − Sᵀk)ᵀ,   output = Sᵀq
 //
@@ -27,6 +27,14 @@ func (r DeltaRule) Apply(p Params, s Sequence) (y *Node) {
 		return y
 	}
 
+	// In a list, shared tokens do not lie before the rest of each text.
+	if s.isShared() {
+		return s.throughSlots(func(_ int, c slots) *Node {
+			inSlots := DeltaRule{Q: c.queries(r.Q), K: c.context(r.K), V: c.context(r.V), Decay: c.context(r.Decay), Beta: c.context(r.Beta)}
+			return inSlots.Apply(p, c.rows)
+		})
+	}
+
 	b := r.Q.Shape().Dim(0)
 	h := r.Q.Shape().Dim(1)
 	t := r.Q.Shape().Dim(2)
@@ -39,7 +47,7 @@ func (r DeltaRule) Apply(p Params, s Sequence) (y *Node) {
 
 	segments := chunks(BroadcastToDims(Reshape(s.Mask, b, 1, t, 1), b, h, t, 1))
 	isToken := GreaterThan(segments, ZerosLike(segments))
-	if !s.Packed || cache != nil {
+	if !s.isPacked() {
 		segments = OnesLike(segments)
 	}
 

@@ -4,7 +4,8 @@
 // # Shapes
 //
 // In the comments, B is the batch size, T the number of tokens in a row, d the hidden size, and V the size of the
-// vocabulary. H is the number of query heads, KV the number of key-value heads, and hd the dimension of a head.
+// vocabulary. A row holds up to E texts (Sequence). H is the number of query heads, KV the number of key-value heads, and hd the
+// dimension of a head.
 //
 // # How a graph gets its parameters
 //

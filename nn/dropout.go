@@ -91,8 +91,9 @@ const noiseSite = 1<<32 - 1
 
 // Noise adds NEFTune noise to the embeddings s.X [B, T, d], if the program runs with dropout (Jain et al., 2023,
 // https://arxiv.org/abs/2310.05914). The noise is uniform in ±alpha/√(L·d), where L is the number of tokens in the
-// example. Element i uses key.Uniform(noiseSite<<32|i), where key is the rng.Key that the program gets as an input.
-func (p Params) Noise(s Sequence, alpha float64) *Node {
+// text, without its virtual ones. Element i uses key.Uniform(noiseSite<<32|i), where key is the rng.Key that the program gets as an
+// input. No token may be shared.
+func (p Params) Noise(s Sequence, alpha float64, virtualTokens int) *Node {
 	if p.b.dropout == nil {
 		return s.X
 	}
@@ -106,20 +107,9 @@ func (p Params) Noise(s Sequence, alpha float64) *Node {
 	top := BitwiseShiftRightLogical(bits, constUint32(g, 8))
 	uniform := AddScalar(MulScalar(ConvertDType(top, dtypes.Float32), 2.0/(1<<24)), -1.0)
 
-	bound := Div(Scalar(g, dtypes.Float32, alpha), Sqrt(MulScalar(tokenCounts(s), float64(d))))
+	lengths := MaxScalar(AddScalar(s.textLengths(), int32(-virtualTokens)), int32(1))
+	counts := ConvertDType(ExpandDims(lengths, -1), dtypes.Float32)
+	bound := Div(Scalar(g, dtypes.Float32, alpha), Sqrt(MulScalar(counts, float64(d))))
 	width := Mul(on, bound)
 	return Add(s.X, Mul(uniform, width))
-}
-
-// tokenCounts returns the number of tokens in each row as float32 [B, 1, 1]. For packed rows it returns the length
-// of each token's example as [B, T, 1]. All counts are at least 1.
-func tokenCounts(s Sequence) *Node {
-	var counted *Node // [B, 1 or T, T]
-	if s.Packed {
-		counted = Equal(ExpandDims(s.Mask, -1), ExpandDims(s.Mask, 1))
-	} else {
-		counted = GreaterThan(ExpandDims(s.Mask, 1), Scalar(s.Mask.Graph(), dtypes.Int32, 0))
-	}
-	n := ReduceAndKeep(ConvertDType(counted, dtypes.Float32), ReduceSum, -1)
-	return Max(n, OnesLike(n))
 }

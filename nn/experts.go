@@ -33,16 +33,16 @@ type ExpertLinears interface {
 	ExpertLinear(p Params, r Routing, x, w *Node) *Node
 }
 
-// Apply returns the output for x [B, T, d]. p is the experts' module. Padding, which is 0 in mask (int32 [B, T], or nil), uses no
-// expert, and gets zeros.
-func (m Mixture) Apply(p Params, x, mask *Node) *Node {
+// Apply returns the output for x [B, T, d]. p is the experts' module. counts (int32 [B, T], or nil) is Sequence.Counts.
+// Padding uses no expert, and gets zeros.
+func (m Mixture) Apply(p Params, x, counts *Node) *Node {
 	d := x.Shape().Dim(-1)
 
 	trainedBefore := p.b.trained
 	logits := Reshape(m.Router(), -1, m.Experts)
 	isRouterTrained := p.b.trained > trainedBefore
 
-	r := route(p, StopGradient(logits), mask, m.TopK)
+	r := route(p, StopGradient(logits), counts, m.TopK)
 	probabilities := routerSoftmax(logits)
 	if isRouterTrained && p.b.balance != nil {
 		probabilities = withBalancingLoss(probabilities, r, p.b.balance)
@@ -110,12 +110,14 @@ func (p Params) BalanceLoad(weight *Node) { p.b.balance = weight }
 
 // withBalancingLoss returns the probabilities [N, E] unchanged, but adds the gradient of weight·E·Σ fₑ·Pₑ to theirs. fₑ is the share
 // of the tokens that use expert e, and Pₑ its mean probability (Fedus et al., 2022, https://arxiv.org/abs/2101.03961, equation 4).
+// A shared token counts once for each of its texts.
 func withBalancingLoss(probabilities *Node, r Routing, weight *Node) *Node {
 	return IdentityWithCustomGradient(probabilities, func(_, dy *Node) *Node {
-		tokens := ConvertDType(MaxScalar(ReduceAllSum(oneIf(r.isToken)), 1), dtypes.Float32)
-		shares := Div(ConvertDType(r.tokensPerExpert, dtypes.Float32), tokens)
+		counts := ConvertDType(r.counts, dtypes.Float32)
+		tokens := MaxScalar(ReduceAllSum(counts), 1)
+		shares := Div(ReduceSum(Mul(ConvertDType(r.chosen, dtypes.Float32), counts), 0), tokens)
 		slopes := Mul(shares, Div(MulScalar(weight, shares.Shape().Dim(0)), tokens))
 
-		return Add(dy, masked(r.isToken, BroadcastToShape(ExpandDims(slopes, 0), dy.Shape())))
+		return Add(dy, Mul(counts, ExpandDims(slopes, 0)))
 	})
 }

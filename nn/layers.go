@@ -175,9 +175,9 @@ func PadZeros(x *Node, axis, before, after int) *Node {
 	return x
 }
 
-// PickRows returns x[b, at[b]] for each b, as [B, d]. x is [B, T, d], and at is int32 [B].
-func PickRows(x, at *Node) *Node {
+// pickRows returns x[b, at[b, e]] for each b and e, as [B·E, d]. x is [B, T, d], and at is int32 [B, E].
+func pickRows(x, at *Node) *Node {
 	s := x.Shape()
 	row := Add(MulScalar(Iota(x.Graph(), at.Shape(), 0), int32(s.Dim(1))), at)
-	return Gather(Reshape(x, s.Dim(0)*s.Dim(1), s.Dim(2)), ExpandDims(row, -1))
+	return Embedding(Reshape(x, -1, s.Dim(2)), Reshape(row, -1))
 }

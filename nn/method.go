@@ -88,22 +88,6 @@ type Residuals interface {
 	Residual(p Params, r Residual) *Node
 }
 
-// Sequence is a batch of token sequences for the first block.
-type Sequence struct {
-	X         *Node // [B, T, d] embeddings, positions not yet added
-	Tokens    *Node // int32 [B, T], without virtual tokens
-	Positions *Node // int32 [B, T]
-
-	// Mask (int32 [B, T]) is 0 for padding and positive for tokens. In a packed row or a pair of texts, it holds
-	// the number of the example or text that the token belongs to (its segment), from 1. It is nil in a generation step.
-	Mask *Node
-
-	Packed   bool  // whether a row holds several examples that do not attend to each other
-	Encoder  bool  // whether this is the input of the encoder of an encoder-decoder model
-	Classify bool  // whether only a classifier reads the result, so that a model may skip unused tokens
-	Labels   *Node // int32 [B, T], unshifted, with IgnoreIndex where there is no loss; may be nil
-}
-
 // Residual is a sublayer's output before it is added to the residual stream.
 type Residual struct {
 	X, A        *Node             // [B, T, d]: the stream, and the sublayer's output
@@ -132,16 +116,12 @@ func ChangeInputs(p Params, s Sequence) Sequence {
 	return s
 }
 
-// SelfCache adds k and v [B, KV, T, hd] to the block's KV cache, if there is one. It returns all keys and values
-// that the block attends to, starting with those of prefix tuning.
-func SelfCache(p Params, k, v *Node) (keys, values *Node) {
-	if p.b.cache != nil {
-		k, v = p.b.cache.update(k, v)
+// withPrefix puts the block's keys and values of prefix tuning before k and v [B, KV, T, hd].
+func withPrefix(p Params, k, v *Node) (keys, values *Node) {
+	if p.b.added == nil {
+		return k, v
 	}
-	if p.b.added != nil {
-		return prepend(p.b.added[0], k), prepend(p.b.added[1], v)
-	}
-	return k, v
+	return prepend(p.b.added[0], k), prepend(p.b.added[1], v)
 }
 
 // prepend puts rows [1, N, KV, hd] before x [B, KV, T, hd].

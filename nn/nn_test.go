@@ -14,6 +14,7 @@ import (
 
 	"carillon/backend"
 	"carillon/backend/backendtest"
+	"carillon/job/layout"
 	"carillon/job/rng"
 )
 
@@ -70,48 +71,43 @@ func checkMask(t *testing.T, key rng.Key, site int, rate float64, got []float32)
 }
 
 // NEFTune's noise equals the host's, element by element. Its width depends on the number
-// of tokens in a row, or in a segment.
+// of tokens in each text.
 func TestNoiseEqualsTheHosts_XLA(t *testing.T) {
-	const rows, length, d, alpha = 2, 6, 8, 5.0
-	mask := [][]int32{{1, 1, 1, 0, 0, 0}, {1, 1, 2, 2, 2, 2}}
-	for _, packed := range []bool{false, true} {
-		backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
-			exec := MustNewExec(be.Compute(), func(mask, key *Node) *Node {
-				x := Ones(key.Graph(), shapes.Make(dtypes.Float32, rows, length, d))
-				p := NewParams(key.Graph(), noMethod{}, nil, key)
-				p.Dropout(x, 0.5) // An earlier dropout must not change the noise.
-				return p.Noise(Sequence{X: x, Mask: mask, Packed: packed}, alpha)
-			})
+	const (
+		length = 6
+		d      = 8
+		alpha  = 5.0
+	)
+	shape := layout.Shape{Rows: 2, Size: layout.Size{Tokens: length}, Texts: 2}
+	pass := shape.Pass([]layout.Text{textOf(1, 4, 0)}, []layout.Text{textOf(1, 2, 0), textOf(2, 4, 0)})
+	lengths := []int{3, 3, 3, 3, 1, 1, 1, 1, 3, 3, 3, 3} // without the one virtual token
 
-			key := rng.NewKey(9, rng.ForDropout, 4, 5)
-			for on := range uint32(2) {
-				out, err := exec.Call(mask, []uint32{key[0], key[1], on})
-				if err != nil {
-					t.Fatal(err)
-				}
+	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
+		exec := MustNewExec(be.Compute(), func(key *Node) *Node {
+			s := sequenceOf(key.Graph(), pass)
+			s.X = Ones(key.Graph(), shapes.Make(dtypes.Float32, shape.Rows, length, d))
 
-				for i, got := range tensors.MustCopyFlatData[float32](out[0]) {
-					r := i / d / length
-					at := i / d % length
-					width := alpha / math.Sqrt(float64(d*tokensInSegment(mask[r], at, packed)))
-					want := 1 + float64(on)*width*(2*float64(key.Uniform(noiseSite<<32|uint64(i)))-1)
-					if math.Abs(float64(got)-want) > 1e-6 {
-						t.Fatalf("packed %v, on %d: element %d is %v, want %v", packed, on, i, got, want)
-					}
+			p := NewParams(key.Graph(), noMethod{}, nil, key)
+			p.Dropout(s.X, 0.5) // An earlier dropout must not change the noise.
+			return p.Noise(s, alpha, 1)
+		})
+
+		key := rng.NewKey(9, rng.ForDropout, 4, 5)
+		for on := range uint32(2) {
+			out, err := exec.Call([]uint32{key[0], key[1], on})
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			for i, got := range tensors.MustCopyFlatData[float32](out[0]) {
+				width := alpha / math.Sqrt(float64(d*lengths[i/d]))
+				want := 1 + float64(on)*width*(2*float64(key.Uniform(noiseSite<<32|uint64(i)))-1)
+				if math.Abs(float64(got)-want) > 1e-6 {
+					t.Fatalf("on %d: element %d is %v, want %v", on, i, got, want)
 				}
 			}
-		})
-	}
-}
-
-// tokensInSegment counts the tokens of a row, or of the segment at a place in it.
-func tokensInSegment(mask []int32, at int, packed bool) (n int) {
-	for _, m := range mask {
-		if (packed && m == mask[at]) || (!packed && m > 0) {
-			n++
 		}
-	}
-	return n
+	})
 }
 
 // Gradients written by hand equal central differences.

@@ -5,55 +5,48 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 )
 
-// Poolings reduce hidden states x [B, T, d] to one vector for each text [B, d], as the module Pooling of
-// sentence-transformers does. Padding does not count. The keys are their names in a recipe.
-var Poolings = map[string]func(x, mask *Node) *Node{
-	"mean": func(x, mask *Node) *Node { return Div(weightedSum(x, isToken(mask))) },
-	"cls":  func(x, _ *Node) *Node { return Squeeze(Slice(x, AxisRange(), AxisElem(0)), 1) },
-	"last": func(x, mask *Node) *Node { return PickRows(x, LastTokens(mask)) },
-	"max": func(x, mask *Node) *Node {
-		bias := MulScalar(OneMinus(isToken(mask)), -1e9)
-		return ReduceMax(Add(x, ExpandDims(bias, -1)), 1)
+// Poolings reduce hidden states x [B, T, d] to one vector for each text [B·E, d], as the module Pooling of sentence-transformers
+// does. The keys are their names in a recipe.
+var Poolings = map[string]func(x *Node, s Sequence) *Node{
+	"mean": func(x *Node, s Sequence) *Node { return Div(weightedSum(x, s.members())) },
+	"cls": func(x *Node, s Sequence) *Node {
+		// A text's first token is the earliest that it has.
+		tokens := indices(x.Graph(), 2, 1, 1, x.Shape().Dim(1))
+		others := MulScalar(ConvertDType(OneMinus(s.members()), dtypes.Int32), int32(x.Shape().Dim(1)))
+		return pickRows(x, ReduceMin(Add(tokens, others), -1))
 	},
-	"weightedmean": func(x, mask *Node) *Node {
+	"last": func(x *Node, s Sequence) *Node { return pickRows(x, s.Last) },
+	"max": func(x *Node, s Sequence) *Node {
+		bias := MulScalar(OneMinus(s.members()), maskValue)
+		return Reshape(ReduceMax(Add(ExpandDims(x, 1), ExpandDims(bias, -1)), 2), -1, x.Shape().Dim(2))
+	},
+	"weightedmean": func(x *Node, s Sequence) *Node {
 		// Token t has the weight t+1 (Muennighoff, 2022, https://arxiv.org/abs/2202.08904).
-		token := isToken(mask)
-		weights := Mul(token, OnePlus(Iota(x.Graph(), token.Shape(), 1)))
-		return Div(weightedSum(x, weights))
+		return Div(weightedSum(x, Mul(s.members(), OnePlus(s.depthOfEach()))))
 	},
-	"mean_sqrt_len": func(x, mask *Node) *Node {
-		sum, n := weightedSum(x, isToken(mask))
+	"mean_sqrt_len": func(x *Node, s Sequence) *Node {
+		sum, n := weightedSum(x, s.members())
 		return Div(sum, Sqrt(n))
 	},
-	NoPooling: func(x, _ *Node) *Node { return x },
-}
-
-// PoolSegment applies one of Poolings to one text of each packed row, as if that text were alone. Segments count from 1.
-func PoolSegment(pooling string, x *Node, s Sequence, segment int32) *Node {
-	mask := ConvertDType(Equal(s.Mask, Const(x.Graph(), segment)), dtypes.Int32)
-
-	// These two poolings depend on positions within the text, which need not begin at the start of the row.
-	switch pooling {
-	case "cls":
-		isFirst := Mul(isToken(mask), OneMinus(isToken(s.Positions)))
-		return Div(weightedSum(x, isFirst))
-	case "weightedmean":
-		weights := Mul(isToken(mask), OnePlus(ConvertDType(s.Positions, dtypes.Float32)))
-		return Div(weightedSum(x, weights))
-	}
-	return Poolings[pooling](x, mask)
+	NoPooling: func(x *Node, _ Sequence) *Node { return x },
 }
 
 // NoPooling is the pooling that keeps a vector for each token.
 const NoPooling = "none"
 
-// isToken returns 1 for each token and 0 for padding, float32 [B, T].
-func isToken(mask *Node) *Node { return ConvertDType(MinScalar(mask, int32(1)), dtypes.Float32) }
+// members returns float32 [B, E, T], which is 1 where a text has a token: these are the tokens that its last one sees. A text that
+// the row lacks has the row's first token, so no text is empty.
+func (s Sequence) members() *Node {
+	last := ExpandDims(s.Last, -1)
+	tokens := indices(last.Graph(), 2, 1, 1, s.Ends.Shape().Dim(1))
+	return ConvertDType(LogicalAnd(LessOrEqual(tokens, last), LessThan(last, ExpandDims(s.Ends, 1))), dtypes.Float32)
+}
 
-// weightedSum returns Σ weights·x [B, d] and Σ weights [B, 1], for x [B, T, d] and weights [B, T]. The second sum
-// is at least 1, so that it can be a divisor even for a row without tokens.
+// depthOfEach returns the depths as float32 [B, 1, T].
+func (s Sequence) depthOfEach() *Node { return ConvertDType(ExpandDims(s.Depths, 1), dtypes.Float32) }
+
+// weightedSum returns Σ weights·x [B·E, d] and Σ weights [B·E, 1], for x [B, T, d] and weights [B, E, T].
 func weightedSum(x, weights *Node) (sum, total *Node) {
-	sum = ReduceSum(Mul(x, ExpandDims(weights, -1)), 1)
-	total = ExpandDims(MaxScalar(ReduceSum(weights, 1), float32(1)), -1)
-	return sum, total
+	sum = einsum32(weights, x, "bet", "btd", "bed")
+	return Reshape(sum, -1, x.Shape().Dim(2)), Reshape(ReduceSum(weights, -1), -1, 1)
 }

@@ -16,13 +16,12 @@ type Routing struct {
 	tile    int  // the rows of a tile
 	grouped bool // whether a grouped matmul reads the experts' weights in place, so that the rows need no padding
 
-	isToken         *Node // bool [N, 1]: false for padding
-	chosen          *Node // bool [N, E]
-	tokensPerExpert *Node // int32 [E]: the number of each expert's tokens
-	ends            *Node // int32 [E]: the tile after each expert's last
-	experts         *Node // int32 [tiles]: the expert of each tile
-	tokens          *Node // int32 [rows]: the token of each row, or at least N if it has none
-	rows            *Node // int32 [N, k]: the rows of each token; for padding, the number of rows
+	counts  *Node // int32 [N, 1]: the number of texts that have each token; 0 for padding
+	chosen  *Node // bool [N, E]
+	ends    *Node // int32 [E]: the tile after each expert's last
+	experts *Node // int32 [tiles]: the expert of each tile
+	tokens  *Node // int32 [rows]: the token of each row, or at least N if it has none
+	rows    *Node // int32 [N, k]: the rows of each token; for padding, the number of rows
 }
 
 // groupedKernel is a backend with a grouped matmul.
@@ -42,7 +41,7 @@ func tileFor(meanLoad int) int {
 }
 
 // route chooses k experts for each row of logits [N, E], and orders the pairs by a counting sort.
-func route(p Params, logits, mask *Node, k int) Routing {
+func route(p Params, logits, counts *Node, k int) Routing {
 	g := p.Graph()
 	n := logits.Shape().Dim(0)
 	experts := logits.Shape().Dim(1)
@@ -55,18 +54,18 @@ func route(p Params, logits, mask *Node, k int) Routing {
 	}
 	tiles := min(pairs, (pairs+experts*(r.tile-1))/r.tile)
 
-	r.isToken = BroadcastToDims(Const(g, true), n, 1)
-	if mask != nil {
-		r.isToken = GreaterThan(Reshape(mask, n, 1), integer(g, 0))
+	r.counts = BroadcastToDims(integer(g, 1), n, 1)
+	if counts != nil {
+		r.counts = Reshape(counts, n, 1)
 	}
+	isToken := GreaterThan(r.counts, integer(g, 0))
 
 	picks := oneIf(Equal(ExpandDims(topK(logits, k), -1), indices(g, 2, n, k, experts)))
 	uses := ReduceSum(picks, 1) // [N, E]
 	r.chosen = GreaterThan(uses, integer(g, 0))
-	uses = masked(r.isToken, uses)
-	r.tokensPerExpert = ReduceSum(uses, 0)
+	uses = masked(isToken, uses)
 
-	tilesOfExpert := Div(AddScalar(r.tokensPerExpert, r.tile-1), integer(g, r.tile))
+	tilesOfExpert := Div(AddScalar(ReduceSum(uses, 0), r.tile-1), integer(g, r.tile))
 	r.ends = CumSum(tilesOfExpert, 0)
 	hasEnded := LessOrEqual(ExpandDims(r.ends, 0), indices(g, 0, tiles, experts))
 	r.experts = Min(ReduceSum(oneIf(hasEnded), 1), integer(g, experts-1))
@@ -76,7 +75,7 @@ func route(p Params, logits, mask *Node, k int) Routing {
 	lastRow := OptimizationBarrier(AddScalar(AddVector(CumSum(uses, 0), firstRow), -1))
 
 	r.rows = ReduceSum(Mul(picks, ExpandDims(lastRow, 1)), 2)
-	r.rows = Where(BroadcastToDims(r.isToken, n, k), r.rows, integer(g, tiles*r.tile))
+	r.rows = Where(BroadcastToDims(isToken, n, k), r.rows, integer(g, tiles*r.tile))
 	r.tokens = r.findTokens(lastRow)
 	return r
 }

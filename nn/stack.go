@@ -39,7 +39,7 @@ func Blocks(p Params, s Layers, block func(layer int, in []*Node) *Node, x *Node
 }
 
 // enterBlock builds one block. With prefix tuning, the last input holds the prefixes of the whole stack. enterBlock
-// removes that input, and keeps this block's part of it for SelfCache.
+// removes that input, and keeps this block's part of it for withPrefix.
 func (p Params) enterBlock(s Layers, layer int, block func(int, []*Node) *Node, in []*Node) *Node {
 	p.b.layer = s.First + layer
 	p.b.added = nil

@@ -20,13 +20,20 @@ func init() {
 // https://arxiv.org/abs/1512.00567, section 7). With class weights, an example's whole loss, including the
 // smoothing term, is multiplied by the weight of its true class.
 func classLoss(in Inputs) *Node {
-	loss := CrossEntropy(in.Outputs, in.Targets, in.ClassWeights)
+	sum := func(losses *Node) *Node {
+		if in.Counts != nil {
+			losses = Mul(losses, ConvertDType(in.Counts, dtypes.Float32))
+		}
+		return sumByClass(losses, in.Targets, in.ClassWeights)
+	}
+
+	nll, _ := negativeLogLikelihood(in.Outputs, in.Targets)
+	loss := sum(nll)
 	if in.LabelSmoothing == nil {
 		return loss
 	}
 
-	meanNLL := Neg(ReduceMean(LogProbabilities(in.Outputs), -1))
-	uniform := sumByClass(meanNLL, in.Targets, in.ClassWeights)
+	uniform := sum(Neg(ReduceMean(LogProbabilities(in.Outputs), -1)))
 	return Add(Mul(OneMinus(in.LabelSmoothing), loss), Mul(in.LabelSmoothing, uniform))
 }
 

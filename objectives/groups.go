@@ -21,7 +21,7 @@ type Row struct {
 	// Outputs holds the row's embedding, its score, or the log-probability of each answer token, depending on the task.
 	Outputs []float64
 	// Reference holds the log-probabilities of the answer tokens under the reference model, which is the model at
-	// step 0. For GRPO it holds the log-probabilities with which the tokens were sampled.
+	// step 0, or only their sum. For GRPO it holds the log-probabilities with which the tokens were sampled.
 	Reference []float64
 	// Gradient is the derivative of the loss with respect to Outputs. The loss adds to it, and the backward pass
 	// starts from it.

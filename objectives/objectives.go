@@ -22,10 +22,11 @@ import (
 //	ClassSet                                [B, classes]     [B, classes] 0 or 1
 //	Number                                  [B, 1]           [B] a standardized float32, bit-cast to int32
 //
-// With a large vocabulary the loss is computed in chunks: B is then 1, and T a range of the batch's tokens.
+// A language model's loss may be computed in chunks: B is then 1, and T some of the tokens that have a label.
 type Inputs struct {
 	Outputs        *Node     // float32: logits, or the predicted number
 	Targets        *Node     // int32, aligned with Outputs; nn.IgnoreIndex marks a position without a loss
+	Counts         *Node     // int32, like Targets: how often each position's loss counts; nil for once
 	ClassWeights   []float32 // [classes]: the recipe's class_weights, or nil
 	LabelSmoothing *Node     // a float32 scalar: the recipe's label_smoothing_factor, or nil
 }

@@ -233,15 +233,15 @@ func (p *Plan) describeRows(ctx context.Context, _ run.Env) (err error) {
 		}
 	}
 
-	if facts.GroupRows == 0 {
-		return nil
-	}
+	facts.Sample = p.tokenized.Sample(p.Spec)
+	facts.Longest.Example, facts.Longest.Target = p.Index().Longest()
 
-	// The loss compares several rows of each example, such as a query and its documents. The memory estimate in p.Base
-	// depends on the number of these rows, which was unknown until now, so inspect the model again.
+	// The memory estimate in p.Base depends on the shapes of the lanes, which were unknown until now, so inspect the model again.
 	if err := p.resolve(); err != nil {
 		return err
 	}
+
+	p.tokenized.Report.Padding = p.countPadding()
 	return p.inspectBase(ctx)
 }
 

@@ -98,6 +98,10 @@ func (p *Plan) placeFork(ctx context.Context, env run.Env) error {
 		return err
 	}
 
+	if recipe.KeepsDeviceSettings(changes) {
+		p.DeviceSettings = p.parent.Origin.DeviceSettings
+	}
+
 	record := run.Fork{Parent: p.parent.Dir, Step: fork.Step, Changes: changes, OtherData: !hasSameData}
 	isLaterUpgrade := func(f run.Fork) bool { return f.IsUpgrade() && f.Step >= fork.Step }
 	p.forks = append(slices.DeleteFunc(slices.Clone(theirs.Forks), isLaterUpgrade), record)

@@ -42,7 +42,7 @@ type Plan struct {
 	Init     export.InitWeights // the weights of the init_from adapter; not loaded for a resumed job
 	Resume   bool               // whether the job continues from its newest checkpoint, if it has any
 
-	// DeviceSettings are those of the run that the job resumes or reproduces. If they are nil, the job's first nodes choose them.
+	// DeviceSettings are those of the run that the job resumes, forks or reproduces. If they are nil, its first nodes choose them.
 	DeviceSettings *job.DeviceSettings
 
 	// ReadingBytes is the memory that this process allocated to read and tokenize the data. It affects no setting.

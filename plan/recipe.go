@@ -54,9 +54,8 @@ val_set_size: {{.Spec.ValSetSize}} # the fraction of the {{.Examples}} examples 
 {{- end}}
 method: {{.Spec.Method}}
 # sequence_len: {{.Spec.SequenceLen}} # in tokens, derived from the data; if you set it, it also truncates inputs at inference
-# length_buckets: {{list .Spec.LengthBuckets}} # each example is padded to the smallest length that fits
 {{- if and .Spec.MaxTargetLength (not (.Recipe.Has "max_target_length"))}}
-# max_target_length: {{.Spec.MaxTargetLength}} # each target is padded to this length
+# max_target_length: {{.Spec.MaxTargetLength}} # in tokens; a longer target is cut
 {{- end}}
 {{- if .Trains}}
 {{- if unset $.Recipe "learning_rate"}}

@@ -14,7 +14,7 @@ import (
 
 // This file looks up the examples of steps. Its methods require p.HasData().
 
-// PreviewStep returns the rows that a step trains on, counted from 1, in the order of the lanes. For a skipped step, it returns those
+// PreviewStep returns the rows that a step trains on, counted from 1, in the order of their draws. For a skipped step, it returns those
 // that are left out.
 func (p *Plan) PreviewStep(ctx context.Context, step uint64) ([]data.PreviewRow, error) {
 	first := p.Spec.Fork.Step + 1
@@ -37,14 +37,7 @@ func (p *Plan) PreviewStep(ctx context.Context, step uint64) ([]data.PreviewRow,
 		p.warn(fmt.Sprintf("the run %s had other data, so these are not the examples of its step %d", r.Dir, step))
 	}
 
-	sampler := shard.Sampler(p.Spec.SamplerConfig())
-	sampler.SkipSteps = nil
-
-	var examples []int
-	for _, d := range p.Index().Draws(sampler, step-1) {
-		examples = append(examples, d.Example)
-	}
-	return p.tokenized.PreviewExamples(ctx, examples)
+	return p.tokenized.PreviewExamples(ctx, p.Index().Examples(shard.Sampler(p.Spec.SamplerConfig()), step-1))
 }
 
 // Records returns the file and line of the records in the examples with the given indices in the shard.

@@ -7,7 +7,6 @@ datasets:
 val_set_size: 0.2 # the fraction of the 125 examples that is used for validation
 method: lora
 # sequence_len: 64 # in tokens, derived from the data; if you set it, it also truncates inputs at inference
-# length_buckets: [64] # each example is padded to the smallest length that fits
 learning_rate: 0.001 # the most important setting; chosen for the method and the model size
 warmup_ratio: 0.1
 num_epochs: 5 # fewer than the default, to save time

@@ -5,9 +5,8 @@ datasets:
   - path: recipes/data/bell.jsonl
 method: full
 bf16: true
-flash_attention: true
 gradient_checkpointing: true # the lanes of a device keep their activations at the same time
-length_buckets: [2048] # every row is padded to that, as in the estimate; with your own dataset, set sequence_len instead
+packed_lengths: [8192] # pads each lane to four texts of 2,048 tokens, for the estimate; remove it with your own dataset
 micro_batch_size: 4
 lanes: 128 # eight for each GPU; with fewer, the GPUs wait for the host and the network
 num_epochs: 1

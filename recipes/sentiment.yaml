@@ -9,7 +9,6 @@ datasets:
 val_set_size: 0.2 # the fraction of the 128 examples that is used for validation
 method: lora
 # sequence_len: 16 # in tokens, derived from the data; if you set it, it also truncates inputs at inference
-# length_buckets: [16] # each example is padded to the smallest length that fits
 learning_rate: 0.001 # the most important setting; chosen for the method and the model size
 # head_learning_rate: 0.01 # for the new head; it follows learning_rate unless you set it
 warmup_ratio: 0.1

@@ -8,8 +8,7 @@ source_prefix: "summarize: " # T5 knows this task by this prefix
 val_set_size: 0.2 # the fraction of the 125 examples that is used for validation
 method: lora
 # sequence_len: 32 # in tokens, derived from the data; if you set it, it also truncates inputs at inference
-# length_buckets: [24, 32] # each example is padded to the smallest length that fits
-# max_target_length: 16 # each target is padded to this length
+# max_target_length: 16 # in tokens; a longer target is cut
 learning_rate: 0.003 # the most important setting; chosen for the method and the model size
 warmup_ratio: 0.1
 num_epochs: 8 # higher for small datasets

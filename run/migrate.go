@@ -39,6 +39,7 @@ func (r *Run) recipeMigration() (changes []string) {
 		WatchPoints int     `json:"watch_points"`
 		AdamEpsilon float64 `json:"adam_epsilon"`
 		PaddingFree *bool   `json:"padding_free"`
+		Layout      any     `json:"layout"`
 	}
 	if json.Unmarshal(r.Origin.Spec, &converted) != nil || json.Unmarshal(r.Origin.Spec, &stored) != nil {
 		return nil
@@ -54,6 +55,11 @@ func (r *Run) recipeMigration() (changes []string) {
 	// The earliest recipes leave this key out if it is false. It would now follow the device.
 	if checkpointing := converted.GradientCheckpointing; stored.PaddingFree == nil && checkpointing != nil && !*checkpointing {
 		changes = append(changes, "gradient_checkpointing=false")
+	}
+
+	// The recipes from before the layout have false as this key's default. It now follows the device.
+	if stored.Layout == nil && converted.FlashAttention == nil {
+		changes = append(changes, "flash_attention=null")
 	}
 	return changes
 }

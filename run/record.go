@@ -90,7 +90,7 @@ type Origin struct {
 	DataFiles   map[string]string `json:"data_files,omitempty"`  // the SHA-256 of each file's examples, by its path
 	Spec        json.RawMessage   `json:"spec,omitempty"`        // job.Spec: all settings, also the derived ones
 
-	// DeviceSettings are the precision and the gradient checkpointing on a GPU or TPU, and nil on a CPU.
+	// DeviceSettings are the precision, the attention and the gradient checkpointing on a GPU or TPU, and nil on a CPU.
 	DeviceSettings *job.DeviceSettings `json:"device_settings,omitempty"`
 }
 

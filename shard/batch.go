@@ -7,12 +7,12 @@ import (
 	"carillon/job/tasks"
 )
 
-// Batch is the input of one forward and backward pass: row-major tensors of shape [Rows, Len]. Refilling a batch
-// reuses its memory. For inference, Labels and Targets may be nil.
+// Batch holds the examples of a lane as row-major tensors of shape [Rows, Len], padded on the right. In training, a model reads only
+// their Texts, without that padding. Refilling a batch reuses its memory. For inference, Labels and Targets may be nil.
 type Batch struct {
 	Task      tasks.Task
 	Rows, Len int
-	Real      int     // number of examples: those in the leading rows, or all in the one row of a packed lane
+	Real      int     // number of examples, which are in the leading rows
 	Tokens    []int32 // [Rows*Len], 0 on padding
 
 	// Labels, [Rows*Len], holds a label for each token. As in Hugging Face, the labels are not shifted. Ignore marks
@@ -41,36 +41,33 @@ type Batch struct {
 	// rejected answer. Real is then the number of groups, and Rows the total number of their rows.
 	Groups []Group
 
-	picks []pick  // the examples in the rows that are not padding
-	words []int32 // buffer for reading one example
+	picks  []pick  // the examples in the rows that are not padding
+	words  []int32 // buffer for reading one example
+	origin origin  // zero unless the batch is for training
 }
 
 // Batch fills b with the micro-batch of a lane at a step. Both are counted from 0. With n = Lanes*MicroBatch, a
-// step takes the next n positions of the job's sequence of examples, from p.Fork.PositionAfter(step, n). They are sorted
-// by length, with ties broken by position. Lane 0 gets the longest examples, and empty rows come last. With
-// p.PackedLengths, each lane instead gets examples with about the same number of tokens, in one row, and lane 0 the most. b.Real
-// then counts these examples, and may exceed b.Rows.
+// step takes the next n positions of the job's sequence of examples, from p.Fork.PositionAfter(step, n). They are divided
+// among the lanes by layout.Plan.Balance, so lane 0 has the most tokens. b gets a row for each example of the lane.
 //
-// The examples are sorted once for all lanes of a step, and buffers are reused. Calls with different b may run
+// The examples are divided once for all lanes of a step, and buffers are reused. Calls with different b may run
 // concurrently. The sampler must have passed Check.
 func (s *Set) Batch(b *Batch, p Sampler, step uint64, lane int) {
-	b.picks = s.lanePicks(b.picks, p, step, lane)
-	if p.PackedLengths != nil {
-		s.packedRow(b, p)
-		return
-	}
-	s.paddedRows(b, p)
+	b.picks = append(b.picks[:0], s.lanesOf(p, step)[lane]...)
+	s.trainingRows(b, p)
 }
 
-// BatchOf fills b with one example alone. The batch has the shape of a validation batch.
+// BatchOf fills b with one example alone.
 func (s *Set) BatchOf(b *Batch, p Sampler, d Draw) {
 	b.picks = append(b.picks[:0], d.pick)
-	s.paddedRows(b, p)
+	s.trainingRows(b, p)
 }
 
-// paddedRows fills b with a row for each of b.picks, and masks or drops tokens as in training.
-func (s *Set) paddedRows(b *Batch, p Sampler) {
+// trainingRows fills b with a row for each of b.picks, and masks or drops tokens as in training.
+func (s *Set) trainingRows(b *Batch, p Sampler) {
 	s.rows(b, p)
+	b.origin = origin{set: s, sampler: p}
+
 	for i, x := range b.picks {
 		switch {
 		case b.Task == tasks.MaskedLM:
@@ -81,15 +78,25 @@ func (s *Set) paddedRows(b *Batch, p Sampler) {
 	}
 }
 
-// rows fills the first rows of b with the examples in b.picks.
+// rows fills b with the examples in b.picks, padded to the longest.
 func (s *Set) rows(b *Batch, p Sampler) {
+	b.origin = origin{}
+
+	longest := 0
+	longestTarget := 0
+	for _, x := range b.picks {
+		longest = max(longest, x.tokens)
+		longestTarget = max(longestTarget, s.entry(x.example).labels)
+	}
+
 	if s.header.info.Task.HasGroups() {
-		s.groups(b, p)
+		i, _ := slices.BinarySearch(p.Buckets, longest)
+		s.groups(b, p.Buckets[i])
 		return
 	}
 
-	b.reset(p.MicroBatch, p.length(b.picks), len(b.picks))
-	b.resetTargets(s.header.info, p.TargetLen)
+	b.reset(len(b.picks), longest, len(b.picks))
+	b.resetTargets(s.header.info, longestTarget)
 
 	for row, picked := range b.picks {
 		var x Example
@@ -99,60 +106,23 @@ func (s *Set) rows(b *Batch, p Sampler) {
 	}
 }
 
-// packedRow fills b with one row, in which each of b.picks is a segment. The task must be to predict the next token.
-func (s *Set) packedRow(b *Batch, p Sampler) {
-	rows, length := p.laneShape(b.picks)
-	b.reset(rows, length, len(b.picks))
-	b.resetTargets(s.header.info, p.TargetLen)
-
-	at := 0
-	for i, picked := range b.picks {
-		var x Example
-		x, b.words = s.read(s.entry(picked.example), b.words)
-		if x.Labels == nil { // A plain text has its tokens as labels.
-			x.Labels = x.Tokens
+// Size returns the number of the batch's tokens and targets, without padding.
+func (b *Batch) Size() (n int) {
+	for _, g := range b.Groups {
+		for _, r := range g.Rows {
+			n += len(r.Tokens)
 		}
+	}
 
-		copy(b.Tokens[at:], x.Tokens)
-		copy(b.Labels[at:], x.Labels)
-		b.Labels[at] = Ignore // No token of the example comes before its first one.
-		for k := range x.Tokens {
-			b.Mask[at+k] = int32(i + 1)
+	for _, segment := range b.Mask {
+		n += int(min(segment, 1))
+	}
+	for _, target := range b.Targets {
+		if target != Ignore {
+			n++
 		}
-
-		if p.TokenDropout > 0 {
-			s.dropTokens(b, at, picked, p)
-		}
-		at += len(x.Tokens)
 	}
-}
-
-// laneShape returns the number of rows and the padded length of a lane of a training step with these examples.
-func (p Sampler) laneShape(picks []pick) (rows, length int) {
-	if p.PackedLengths == nil {
-		return p.MicroBatch, p.length(picks)
-	}
-
-	tokens := 0
-	for _, x := range picks {
-		tokens += x.tokens
-	}
-	return 1, bucket(p.PackedLengths, tokens)
-}
-
-// length returns the padded length of a batch of these examples.
-func (p Sampler) length(picks []pick) int {
-	longest := 0
-	for _, x := range picks {
-		longest = max(longest, x.tokens)
-	}
-	return bucket(p.Buckets, longest)
-}
-
-// bucket returns the smallest length bucket that holds n tokens.
-func bucket(buckets []int, n int) int {
-	i, _ := slices.BinarySearch(buckets, n)
-	return buckets[i]
+	return n
 }
 
 // dropTokens applies token dropout to the example x, which begins at b.Tokens[at]. It replaces each token, with probability

@@ -30,7 +30,7 @@ func TestBatchDependsOnlyOnThePosition(t *testing.T) {
 			s.Batch(&narrow, Sampler{Lanes: 8, MicroBatch: 2, Seed: 3, Buckets: []int{7}}, step, lane)
 			rows = append(rows, firstTokens(&narrow)...)
 		}
-		if !slices.Equal(firstTokens(&wide), rows) {
+		if !slices.Equal(slices.Sorted(slices.Values(firstTokens(&wide))), slices.Sorted(slices.Values(rows))) {
 			t.Errorf("step %d: %v in one lane, %v in eight", step, firstTokens(&wide), rows)
 		}
 	}
@@ -44,15 +44,8 @@ func TestBatchIsPaddedAndMasked(t *testing.T) {
 
 	var b Batch
 	s.Batch(&b, Sampler{Lanes: 1, MicroBatch: 3, Epochs: 1, Buckets: []int{2, 4, 8}}, 0, 0)
-	if b.Rows != 3 || b.Len != 4 || b.Real != 2 {
-		t.Fatalf("%d rows of %d, %d real; want 3 of 4, 2 real", b.Rows, b.Len, b.Real)
-	}
-
-	pair := 0
-	text := 4
-	if b.Tokens[0] == 8 {
-		pair = 4
-		text = 0
+	if b.Rows != 2 || b.Len != 3 || b.Real != 2 {
+		t.Fatalf("%d rows of %d, %d real; want 2 of 3, 2 real", b.Rows, b.Len, b.Real)
 	}
 
 	for _, tt := range []struct {
@@ -62,17 +55,16 @@ func TestBatchIsPaddedAndMasked(t *testing.T) {
 		mask            []int32
 		predicted, real int
 	}{
-		{"pair", pair, []int32{5, 6, 7, 0}, []int32{Ignore, Ignore, 7, Ignore}, []int32{1, 1, 1, 0}, 1, 1},
-		{"text", text, []int32{8, 9, 0, 0}, []int32{8, 9, Ignore, Ignore}, []int32{1, 1, 0, 0}, 1, 1},
-		{"empty", 8, []int32{0, 0, 0, 0}, []int32{Ignore, Ignore, Ignore, Ignore}, []int32{0, 0, 0, 0}, 0, 0},
+		{"pair", 0, []int32{5, 6, 7}, []int32{Ignore, Ignore, 7}, []int32{1, 1, 1}, 1, 1},
+		{"text", 3, []int32{8, 9, 0}, []int32{8, 9, Ignore}, []int32{1, 1, 0}, 1, 1},
 	} {
-		if got := b.Tokens[tt.at : tt.at+4]; !slices.Equal(got, tt.tokens) {
+		if got := b.Tokens[tt.at : tt.at+3]; !slices.Equal(got, tt.tokens) {
 			t.Errorf("%s: tokens %v, want %v", tt.name, got, tt.tokens)
 		}
-		if got := b.Labels[tt.at : tt.at+4]; !slices.Equal(got, tt.labels) {
+		if got := b.Labels[tt.at : tt.at+3]; !slices.Equal(got, tt.labels) {
 			t.Errorf("%s: labels %v, want %v", tt.name, got, tt.labels)
 		}
-		if got := b.Mask[tt.at : tt.at+4]; !slices.Equal(got, tt.mask) {
+		if got := b.Mask[tt.at : tt.at+3]; !slices.Equal(got, tt.mask) {
 			t.Errorf("%s: mask %v, want %v", tt.name, got, tt.mask)
 		}
 	}
@@ -82,32 +74,7 @@ func TestBatchIsPaddedAndMasked(t *testing.T) {
 	}
 }
 
-func TestEachLaneHasItsOwnBucket(t *testing.T) {
-	s := build(t, pairs(53))
-	p := Sampler{Lanes: 8, MicroBatch: 2, Buckets: []int{2, 4, 7}}
-
-	var b Batch
-	seen := map[int]bool{}
-	for step := range uint64(20) {
-		for lane := range p.Lanes {
-			s.Batch(&b, p, step, lane)
-			longest := 0
-			for i := range b.Real {
-				longest = max(longest, int(b.Tokens[i*b.Len])%7+1)
-			}
-			if want := bucket(p.Buckets, longest); b.Len != want {
-				t.Fatalf("step %d lane %d: bucket %d for %d tokens, want %d", step, lane, b.Len, longest, want)
-			}
-			seen[b.Len] = true
-		}
-	}
-
-	if len(seen) != 3 {
-		t.Errorf("buckets seen: %v, want all three", seen)
-	}
-}
-
-func TestRowsAreEmptyAfterTheLastEpoch(t *testing.T) {
+func TestLanesAreEmptyAfterTheLastEpoch(t *testing.T) {
 	s := build(t, pairs(53))
 	var b Batch
 	p := Sampler{Lanes: 2, MicroBatch: 4, Epochs: 0.5, Buckets: []int{7}} // ends after 22 examples
@@ -119,7 +86,7 @@ func TestRowsAreEmptyAfterTheLastEpoch(t *testing.T) {
 			real = append(real, b.Real)
 		}
 	}
-	if want := []int{4, 4, 4, 4, 4, 2, 0, 0}; !slices.Equal(real, want) {
+	if want := []int{4, 4, 4, 4, 3, 3, 0, 0}; !slices.Equal(real, want) {
 		t.Errorf("real rows %v, want %v", real, want)
 	}
 
@@ -148,12 +115,12 @@ func TestEvalBatchesHoldEveryValidationExampleOnce(t *testing.T) {
 		for k := range tt.want {
 			want = append(want, s.Validation(EvalOrder(k, 10)).Tokens[0])
 		}
-		slices.SortStableFunc(want, byLength)
+		slices.Sort(want)
+		slices.Sort(all)
 		if !slices.Equal(all, want) {
 			t.Errorf("eval_examples %d: examples %v, want %v", tt.limit, all, want)
 		}
 
-		slices.Sort(all)
 		if len(slices.Compact(all)) != tt.want {
 			t.Errorf("eval_examples %d: an example occurs twice", tt.limit)
 		}
@@ -202,8 +169,8 @@ func TestCheckRefusesLongTargets(t *testing.T) {
 	}
 }
 
-// Filling a batch allocates nothing for any task, at step 0 or at step ten million.
-func TestBatchDoesNotAllocate(t *testing.T) {
+// Dividing a step among the lanes allocates a little for each example, at step 0 as at step ten million.
+func TestBatchAllocatesLittle(t *testing.T) {
 	for _, tt := range samples() {
 		s := buildAs(t, tt.info, tt.examples)
 		p := Sampler{Lanes: 8, MicroBatch: 2, Buckets: []int{4, 7}, TargetLen: 5, Balanced: tt.info.Task == tasks.SeqCls}
@@ -225,7 +192,7 @@ func TestBatchDoesNotAllocate(t *testing.T) {
 			for range 20 {
 				once()
 			}
-			if n := testing.AllocsPerRun(100, once); n != 0 {
+			if n := testing.AllocsPerRun(100, once); n > 20*float64(p.Lanes*p.MicroBatch) {
 				t.Errorf("%v: %v allocations per step at step %d", tt.info.Task, n, step)
 			}
 		}

@@ -17,7 +17,7 @@ func TestBatchesNeverChange(t *testing.T) {
 		name, want string
 		run        func(b *Batch, add func())
 	}{
-		{"training", "e009e787b4993b49", func(b *Batch, add func()) {
+		{"training", "41a7b78844b70fb0", func(b *Batch, add func()) {
 			for step := range uint64(8) { // the last one is after the last epoch
 				for lane := range p.Lanes {
 					s.Batch(b, p, step, lane)
@@ -25,7 +25,7 @@ func TestBatchesNeverChange(t *testing.T) {
 				}
 			}
 		}},
-		{"held out", "0459f4946c25d8e4", func(b *Batch, add func()) {
+		{"held out", "9d1221bc02fcff9a", func(b *Batch, add func()) {
 			for j := range s.EvalBatches(p, 0) {
 				s.EvalBatch(b, p, 0, j)
 				add()

@@ -5,12 +5,13 @@ import (
 	"math"
 	"slices"
 
+	"carillon/job/layout"
 	"carillon/job/tasks"
 )
 
 // Ignore is the label of a token without loss, such as a prompt or padding. Hugging Face uses
 // the same number.
-const Ignore = -100
+const Ignore = layout.NoLabel
 
 // Example is one tokenized example.
 type Example struct {

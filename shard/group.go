@@ -111,11 +111,11 @@ func fitsTask(rows int, task tasks.Task) bool {
 	return false
 }
 
-// groups fills b with newly allocated groups, one for each example in b.picks.
-func (s *Set) groups(b *Batch, p Sampler) {
+// groups fills b with newly allocated groups, one for each example in b.picks. length is the bucket of the longest row.
+func (s *Set) groups(b *Batch, length int) {
 	*b = Batch{
 		Task:  s.header.info.Task,
-		Len:   p.length(b.picks),
+		Len:   length,
 		Real:  len(b.picks),
 		picks: b.picks,
 	}
@@ -129,16 +129,15 @@ func (s *Set) groups(b *Batch, p Sampler) {
 	}
 }
 
-// PadRows returns a batch of n rows: the given rows, followed by empty ones. lengths lists the allowed padded
-// lengths, and the smallest that fits is used. For a generative task, the tokens from Row.Start on are the labels.
-func PadRows(task tasks.Task, rows []Row, n int, lengths []int) Batch {
+// PadRows returns a batch of the rows. For a generative task, the tokens from Row.Start on are the labels.
+func PadRows(task tasks.Task, rows []Row) Batch {
 	longest := 0
 	for _, r := range rows {
 		longest = max(longest, len(r.Tokens))
 	}
 
 	b := Batch{Task: task}
-	b.reset(n, bucket(lengths, longest), len(rows))
+	b.reset(len(rows), longest, len(rows))
 	for i, r := range rows {
 		x := Example{Tokens: r.Tokens}
 		if task.Generates() {

@@ -40,7 +40,7 @@ func FuzzGroup(f *testing.F) {
 		g := x.Group
 		for _, task := range tasks.All() {
 			if task.HasGroups() && x.check(Info{Task: task, Vocab: 10}) == nil {
-				if b := PadRows(task, g.Rows, len(g.Rows), []int{3}); slices.Max(b.Tokens) >= 10 {
+				if b := PadRows(task, g.Rows); slices.Max(b.Tokens) >= 10 {
 					t.Errorf("%s: tokens %v", task, b.Tokens)
 				}
 			}

@@ -15,7 +15,7 @@ func TestBatchesOfSeveralLabelsAndOfTokenLabels(t *testing.T) {
 	sets := buildAs(t, Info{Task: tasks.MultiLabel, Vocab: 9, Classes: 3, Blank: -1}, []Example{
 		{Tokens: []int32{1}, Labels: []int32{0, 2}}, {Tokens: []int32{2, 3}},
 	})
-	if b := inFileOrder(t, sets, p); !slices.Equal(b.Targets, []int32{1, 0, 1, 0, 0, 0, no, no, no}) || b.Predicted() != 2 {
+	if b := inFileOrder(t, sets, p); !slices.Equal(b.Targets, []int32{1, 0, 1, 0, 0, 0}) || b.Predicted() != 2 {
 		t.Errorf("targets %v, of which %d rows have a loss", b.Targets, b.Predicted())
 	}
 

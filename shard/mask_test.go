@@ -142,9 +142,12 @@ func TestMaskingFollowsThePosition(t *testing.T) {
 		s.Batch(&wide, sampler(1, 6), step, 0)
 		for lane := range 3 {
 			s.Batch(&narrow, sampler(3, 2), step, lane)
-			at := 2 * 202 * lane
-			if !slices.Equal(wide.Tokens[at:at+2*202], narrow.Tokens) || !slices.Equal(wide.Labels[at:at+2*202], narrow.Labels) {
-				t.Errorf("step %d: lane %d masks other tokens than the same rows of a single lane", step, lane)
+			for row, x := range narrow.picks {
+				at := 202 * slices.Index(wide.picks, x)
+				own := 202 * row
+				if !slices.Equal(wide.Tokens[at:][:202], narrow.Tokens[own:][:202]) || !slices.Equal(wide.Labels[at:][:202], narrow.Labels[own:][:202]) {
+					t.Errorf("step %d: lane %d masks other tokens than the same rows of a single lane", step, lane)
+				}
 			}
 		}
 		for row := range slices.Chunk(wide.Labels, 202) {
@@ -214,7 +217,7 @@ func TestEachRowHasAMaskedToken(t *testing.T) {
 	}
 
 	s.EvalBatch(&b, p, 0, 0)
-	if want := []int32{Ignore, firstWord + 9, Ignore, Ignore, Ignore, Ignore, Ignore, Ignore}; !slices.Equal(b.Labels, want) {
+	if want := []int32{Ignore, firstWord + 9, Ignore}; !slices.Equal(b.Labels, want) {
 		t.Errorf("held out: labels %v, want %v", b.Labels, want)
 	}
 }
@@ -262,7 +265,7 @@ func TestMasksNeverChange(t *testing.T) {
 	s.Batch(&b, p, 10_000_000, 1)
 	training := hash()
 	s.EvalBatch(&b, p, 0, 0)
-	if validation := hash(); training != "0a4ac869d6c32a9d" || validation != "638d3a2450410a1c" {
+	if validation := hash(); training != "5ca054d527f28e54" || validation != "9dbf73d62546be5f" {
 		t.Errorf("rows hash to %s, and %s held out", training, validation)
 	}
 }

@@ -1,11 +1,10 @@
 package shard
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 
-	"carillon/job"
+	"carillon/job/layout"
 )
 
 // pick is the example that was drawn for one row of a batch.
@@ -15,68 +14,46 @@ type pick struct {
 	tokens   int    // length of the example
 }
 
-// span identifies the examples of a step: those at the positions [first, first+n).
+// span identifies the lanes of a step: the examples at the positions [first, first+n), and the settings that divide them.
 type span struct {
 	first    uint64
 	n        int
 	seed     uint64
 	balanced bool
 
-	packedLanes int // the number of lanes if they are packed, or 0
+	lanes, examples, shared int
+	reading                 layout.Reading
 }
 
-// sorter sorts the examples of a span by length. It caches the last result, so that a step is sorted only once for
-// all of its lanes.
-type sorter struct {
-	mu     sync.Mutex
-	span   span
-	sorted []pick
-	laneOf []int // the lane of each of sorted, if the span has packed lanes
+// lastStep caches the lanes of a step, so that its examples are divided only once for all of them.
+type lastStep struct {
+	mu    sync.Mutex
+	span  span
+	lanes [][]pick
 }
 
-// batch sorts the examples of a span with longestFirst, divides them into micro-batches, and returns micro-batch j. Each has the
-// given number of rows, or else about the same number of tokens if the lanes are packed. At the end of the span, the result may be
-// short or empty. It reuses dst's memory.
-func (o *sorter) batch(dst []pick, sp span, j, rows int, pickAt func(position uint64) pick) []pick {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-
-	if o.span != sp {
-		o.sort(sp, pickAt)
+// divide returns the examples of each lane. It gives no lane more than the layout allows, or than the given number if that is larger.
+func (s *Set) divide(picks []pick, p Sampler, lanes, perLane int) [][]pick {
+	examples := make([]layout.Example, len(picks))
+	for i, picked := range picks {
+		x, _ := s.read(s.entry(picked.example), nil)
+		if s.header.info.Task.HasGroups() {
+			g, _ := unpackGroup(x.Tokens, x.Labels) // Open has validated the group.
+			x = g.Example()
+		}
+		examples[i] = s.header.info.Texts(x, p.Reading)
 	}
 
-	if sp.packedLanes == 0 {
-		return append(dst[:0], o.sorted[min(j*rows, sp.n):min((j+1)*rows, sp.n)]...)
-	}
+	plan := p.Layout
+	plan.Examples = max(plan.Examples, perLane)
 
-	dst = dst[:0]
-	for i, lane := range o.laneOf {
-		if lane == j {
-			dst = append(dst, o.sorted[i])
+	all := make([][]pick, lanes)
+	for lane, indices := range plan.Balance(examples, lanes) {
+		for _, i := range indices {
+			all[lane] = append(all[lane], picks[i])
 		}
 	}
-	return dst
-}
-
-func (o *sorter) sort(sp span, pickAt func(position uint64) pick) {
-	o.span = sp
-	o.sorted = o.sorted[:0]
-	for i := range uint64(sp.n) {
-		o.sorted = append(o.sorted, pickAt(sp.first+i))
-	}
-	slices.SortFunc(o.sorted, longestFirst)
-
-	if sp.packedLanes > 0 {
-		var lengths []int
-		for _, x := range o.sorted {
-			lengths = append(lengths, x.tokens)
-		}
-		o.laneOf = job.BalanceLanes(lengths, sp.packedLanes)
-	}
-}
-
-func longestFirst(a, b pick) int {
-	return cmp.Or(cmp.Compare(b.tokens, a.tokens), cmp.Compare(a.position, b.position))
+	return all
 }
 
 // positionsOf returns the positions [first, first+n) that belong to a step, which is counted from 0.
@@ -87,26 +64,42 @@ func (s *Set) positionsOf(p Sampler, step uint64) (first, n uint64) {
 	return first, min(size, end-first)
 }
 
-// lanePicks returns the examples of a lane at a step. It uses dst's memory.
-func (s *Set) lanePicks(dst []pick, p Sampler, step uint64, lane int) []pick {
+// lanesOf returns the examples of each lane at a step. The caller must not change them.
+func (s *Set) lanesOf(p Sampler, step uint64) [][]pick {
 	first, n := s.positionsOf(p, step)
 	if slices.Contains(p.SkipSteps, step+1) {
 		n = 0
 	}
+	return s.lanesAt(p, first, n)
+}
 
+// lanesAt is lanesOf for the n positions from first.
+func (s *Set) lanesAt(p Sampler, first, n uint64) [][]pick {
 	sp := span{
 		first:    first,
 		n:        int(n),
-		seed:     p.Seed,
+		seed:     p.Fork.SeedOfOrder(p.Seed),
 		balanced: p.Balanced,
-	}
-	if p.PackedLengths != nil {
-		sp.packedLanes = p.Lanes
+		lanes:    p.Lanes,
+		examples: max(p.Layout.Examples, p.MicroBatch),
+		shared:   p.Layout.Shared,
+		reading:  p.Reading,
 	}
 
-	return s.steps.batch(dst, sp, lane, p.MicroBatch, func(position uint64) pick {
-		return s.pick(position, s.example(p, position))
-	})
+	last := &s.steps
+	last.mu.Lock()
+	defer last.mu.Unlock()
+
+	if last.span != sp {
+		var picks []pick
+		for position := first; position < first+n; position++ {
+			picks = append(picks, s.pick(position, s.example(p, position)))
+		}
+
+		last.span = sp
+		last.lanes = s.divide(picks, p, p.Lanes, p.MicroBatch)
+	}
+	return last.lanes
 }
 
 // Draw is an example that a step trains on.
@@ -119,9 +112,7 @@ type Draw struct {
 
 // Draws returns the examples of a step, which is counted from 0, in the order of the lanes.
 func (s *Set) Draws(p Sampler, step uint64) (draws []Draw) {
-	var picks []pick
-	for lane := range p.Lanes {
-		picks = s.lanePicks(picks, p, step, lane)
+	for lane, picks := range s.lanesOf(p, step) {
 		for _, x := range picks {
 			draws = append(draws, Draw{Lane: lane, Example: x.example, pick: x})
 		}

@@ -1,7 +1,6 @@
 package shard
 
 import (
-	"fmt"
 	"slices"
 	"sync"
 	"testing"
@@ -9,16 +8,14 @@ import (
 	"carillon/job/tasks"
 )
 
-// byLength orders two examples from pairs, identified by their first tokens, with the longer one first.
-func byLength(a, b int32) int { return int(b%7 - a%7) }
-
-// Lanes of different steps and seeds are filled at the same time. The last step has empty rows.
-func TestAStepIsSortedByLength(t *testing.T) {
+// Lanes of different steps and seeds are filled at the same time. The last step has fewer examples.
+func TestTheLanesHaveTheExamplesOfTheStep(t *testing.T) {
 	s := build(t, pairs(53)) // 43 for training
 	var wg sync.WaitGroup
 	for i := range uint64(12) {
 		wg.Go(func() {
 			p := Sampler{Seed: i % 2, Lanes: 5, MicroBatch: 3, Epochs: 2, Buckets: []int{7}}
+			p.Layout.Examples = 3 + int(i%3)
 			step := i / 2
 
 			var got, want []int32
@@ -33,7 +30,8 @@ func TestAStepIsSortedByLength(t *testing.T) {
 				got = append(got, firstTokens(&b)...)
 			}
 
-			slices.SortStableFunc(want, byLength)
+			slices.Sort(got)
+			slices.Sort(want)
 			if !slices.Equal(got, want) {
 				t.Errorf("seed %d, step %d: examples %v, want %v", p.Seed, step, got, want)
 			}
@@ -42,15 +40,11 @@ func TestAStepIsSortedByLength(t *testing.T) {
 	wg.Wait()
 }
 
-func TestTheLanesOfAStepSortOnce(t *testing.T) {
-	const lanes = 4096
-	var o sorter
-	picked := 0
-	for lane := range lanes {
-		o.batch(nil, span{n: 2 * lanes}, lane, 2, func(uint64) pick { picked++; return pick{} })
-	}
-	if picked != 2*lanes {
-		t.Errorf("%d examples are looked up for a step of %d", picked, 2*lanes)
+func TestTheLanesOfAStepAreDividedOnce(t *testing.T) {
+	s := build(t, pairs(53))
+	p := Sampler{Lanes: 4096, MicroBatch: 2, Buckets: []int{7}}
+	if first := s.lanesOf(p, 0); &first[0] != &s.lanesOf(p, 0)[0] {
+		t.Error("a second lane divides the step again")
 	}
 }
 
@@ -80,53 +74,28 @@ func TestSortingKeepsTheRandomNumbersOfAnExample(t *testing.T) {
 	}
 }
 
-// segmentsOf returns the tokens and labels of each example in a batch. The first label does not count.
-func segmentsOf(b *Batch) (all []string) {
-	for from := 0; from < len(b.Mask); {
-		to := from + 1
-		for to%b.Len != 0 && b.Mask[to] == b.Mask[from] {
-			to++
+func TestAnIndexKnowsTheExamplesOfAStep(t *testing.T) {
+	for _, tt := range samples() {
+		s := buildAs(t, tt.info, tt.examples)
+		p := Sampler{Seed: 1, Lanes: 4, MicroBatch: 3, Epochs: 1.3, Buckets: []int{7}, Balanced: tt.info.Task == tasks.SeqCls}
+
+		index, err := indexExamples(tt.info, tt.examples, nil)
+		if err != nil {
+			t.Fatal(err)
 		}
 
-		if b.Mask[from] != 0 {
-			all = append(all, fmt.Sprint(b.Tokens[from:to], b.Labels[from+1:to]))
-		}
-		from = to
-	}
-	return all
-}
-
-// The last step has fewer examples than lanes.
-func TestPackedLanesHaveTheExamplesOfTheStep(t *testing.T) {
-	s := buildAs(t, Info{Task: tasks.CausalLM, Vocab: 1000, Blank: 999}, pairs(53))
-	padded := Sampler{Seed: 1, Lanes: 4, MicroBatch: 3, Epochs: 2, Buckets: []int{7}, TokenDropout: 0.2}
-	packed := padded
-	packed.PackedLengths = []int{8, 16, 21}
-	if err := s.Check(packed); err != nil {
-		t.Fatal(err)
-	}
-
-	for step := range uint64(8) {
-		var segments [2][]string
-		var predicted, examples [2]int64
-		for i, p := range []Sampler{padded, packed} {
-			for lane := range p.Lanes {
-				var b Batch
-				s.Batch(&b, p, step, lane)
-				segments[i] = append(segments[i], segmentsOf(&b)...)
-				predicted[i] += b.Predicted()
-				examples[i] += int64(b.Real)
+		for step := range uint64(20) {
+			var want []int
+			for _, d := range s.Draws(p, step) {
+				want = append(want, d.Example)
 			}
-			slices.Sort(segments[i])
-		}
 
-		if !slices.Equal(segments[0], segments[1]) || predicted[0] != predicted[1] || examples[0] != examples[1] {
-			t.Errorf("step %d: %v examples with %v targets:\n%v\n%v", step, examples, predicted, segments[0], segments[1])
+			got := index.Examples(p, step)
+			slices.Sort(got)
+			slices.Sort(want)
+			if !slices.Equal(got, want) {
+				t.Errorf("%v, step %d: the examples are %v; the lanes have %v", tt.info.Task, step, got, want)
+			}
 		}
-	}
-
-	packed.PackedLengths = []int{20}
-	if err := s.Check(packed); err == nil {
-		t.Error("a length that cannot hold three examples is accepted")
 	}
 }

@@ -1,7 +1,6 @@
 package shard
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -34,21 +33,7 @@ func (s *Set) Check(p Sampler) error {
 	case s.MaxTarget() > p.TargetLen:
 		return fmt.Errorf("max_target_length %d: the longest target has %d tokens", p.TargetLen, s.MaxTarget())
 	}
-	return cmp.Or(s.checkPacking(p), s.checkChanges(p))
-}
-
-func (s *Set) checkPacking(p Sampler) error {
-	lengths := p.PackedLengths
-
-	switch {
-	case lengths == nil:
-	case s.Info().Task != tasks.CausalLM:
-		return fmt.Errorf("padding_free: the shard's task is %v, expected %v", s.Info().Task, tasks.CausalLM)
-	case len(lengths) == 0 || !slices.IsSorted(lengths) || slices.Max(lengths) < p.MicroBatch*s.MaxLen():
-		return fmt.Errorf("packed_lengths %v: expected ascending lengths, up to at least %d for %d of the longest examples",
-			lengths, p.MicroBatch*s.MaxLen(), p.MicroBatch)
-	}
-	return nil
+	return s.checkChanges(p)
 }
 
 // checkChanges checks the settings for balanced sampling, token dropout and masking.

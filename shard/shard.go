@@ -28,8 +28,9 @@ type Set struct {
 	hash    Hash
 	unmap   func() error
 
-	steps     sorter
-	evaluated evaluated
+	steps      lastStep
+	firstDraws firstDraws
+	evaluated  evaluated
 }
 
 // class is the range of a class's training examples.

@@ -38,7 +38,6 @@ func TestDecoderTokensAreTheTargetsShiftedRight(t *testing.T) {
 		160, 241, 214, 92, 207, 142, 244, 1, no, no, no,
 		241, 193, 41, 16, no, 52, 127, 22, 205, 68, 1,
 		153, 71, 56, 73, 1, no, no, no, no, no, no,
-		no, no, no, no, no, no, no, no, no, no, no, // an empty row
 	}
 	if b.TargetLen != 11 || !slices.Equal(b.Targets, wantTargets) {
 		t.Errorf("targets of %d: %v", b.TargetLen, b.Targets)
@@ -48,7 +47,6 @@ func TestDecoderTokensAreTheTargetsShiftedRight(t *testing.T) {
 		0, 160, 241, 214, 92, 207, 142, 244, 1, 0, 0,
 		0, 241, 193, 41, 16, 0, 52, 127, 22, 205, 68,
 		0, 153, 71, 56, 73, 1, 0, 0, 0, 0, 0,
-		0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,
 	}
 	if !slices.Equal(b.DecoderTokens, wantInputs) {
 		t.Errorf("decoder's inputs %v", b.DecoderTokens)
@@ -57,10 +55,10 @@ func TestDecoderTokensAreTheTargetsShiftedRight(t *testing.T) {
 	if n := b.Predicted(); n != 23 { // This is the fixture's field "tokens".
 		t.Errorf("%d targets are predicted, want 23", n)
 	}
-	if want := []int32{198, 59, 0, 219, 40, 0, 199, 181, 0, 0, 0, 0}; !slices.Equal(b.Tokens, want) {
+	if want := []int32{198, 59, 219, 40, 199, 181}; !slices.Equal(b.Tokens, want) {
 		t.Errorf("tokens %v", b.Tokens)
 	}
-	if want := []int32{1, 1, 0, 1, 1, 0, 1, 1, 0, 0, 0, 0}; !slices.Equal(b.Mask, want) {
+	if want := []int32{1, 1, 1, 1, 1, 1}; !slices.Equal(b.Mask, want) {
 		t.Errorf("mask %v", b.Mask)
 	}
 	if slices.ContainsFunc(b.Labels, func(l int32) bool { return l != no }) {
@@ -92,16 +90,16 @@ func TestBatchesOfClassesAndNumbers(t *testing.T) {
 		})
 		b := inFileOrder(t, s, Sampler{Lanes: 1, MicroBatch: 3, Buckets: []int{4}})
 
-		if want := append(slices.Clone(tt.labels), Ignore); b.TargetLen != 1 || !slices.Equal(b.Targets, want) {
+		if want := tt.labels; b.TargetLen != 1 || !slices.Equal(b.Targets, want) {
 			t.Errorf("%v: targets of %d: %v, want %v", tt.info.Task, b.TargetLen, b.Targets, want)
 		}
-		if want := []int32{5, 6, 7, 0, 8, 9, 0, 0, 0, 0, 0, 0}; !slices.Equal(b.Tokens, want) {
+		if want := []int32{5, 6, 7, 8, 9, 0}; !slices.Equal(b.Tokens, want) {
 			t.Errorf("%v: tokens %v, want %v", tt.info.Task, b.Tokens, want)
 		}
-		if want := []int32{1, 1, 2, 0, 1, 1, 0, 0, 0, 0, 0, 0}; !slices.Equal(b.Mask, want) {
+		if want := []int32{1, 1, 2, 1, 1, 0}; !slices.Equal(b.Mask, want) {
 			t.Errorf("%v: mask %v, want %v", tt.info.Task, b.Mask, want)
 		}
-		if want := slices.Repeat([]int32{Ignore}, 12); !slices.Equal(b.Labels, want) {
+		if want := slices.Repeat([]int32{Ignore}, 6); !slices.Equal(b.Labels, want) {
 			t.Errorf("%v: labels %v, want %d alone", tt.info.Task, b.Labels, Ignore)
 		}
 		if b.Predicted() != 2 || len(b.DecoderTokens) > 0 {
@@ -118,19 +116,19 @@ func TestTheMaskNumbersTheSegments(t *testing.T) {
 	p := Sampler{Lanes: 1, MicroBatch: 2, Buckets: []int{8}}
 	b := inFileOrder(t, s, p)
 
-	if want := []int32{1, 1, 2, 3, 3, 3, 0, 0}; !slices.Equal(b.Mask[:8], want) {
-		t.Errorf("mask %v, want %v", b.Mask[:8], want)
+	if want := []int32{1, 1, 2, 3, 3, 3}; !slices.Equal(b.Mask, want) {
+		t.Errorf("mask %v, want %v", b.Mask, want)
 	}
-	if want := []int32{Ignore, 2, Ignore, Ignore, 5, 6, Ignore, Ignore}; !slices.Equal(b.Labels[:8], want) {
-		t.Errorf("labels %v, want %v", b.Labels[:8], want)
+	if want := []int32{Ignore, 2, Ignore, Ignore, 5, 6}; !slices.Equal(b.Labels, want) {
+		t.Errorf("labels %v, want %v", b.Labels, want)
 	}
 	if b.Predicted() != 3 || b.TargetLen != 0 || len(b.Targets) > 0 {
 		t.Errorf("%d labels are predicted, want 3; %d targets of %d, want none", b.Predicted(), len(b.Targets), b.TargetLen)
 	}
 
 	s.EvalBatch(b, p, 0, 0) // The batch is reused for an example of one segment.
-	if want := []int32{1, 1, 0, 0, 0, 0, 0, 0}; !slices.Equal(b.Mask[:8], want) || b.Predicted() != 1 {
-		t.Errorf("held out: mask %v, want %v", b.Mask[:8], want)
+	if want := []int32{1, 1}; !slices.Equal(b.Mask, want) || b.Predicted() != 1 {
+		t.Errorf("held out: mask %v, want %v", b.Mask, want)
 	}
 }
 
@@ -235,8 +233,8 @@ func TestBalancedFollowsThePositionAndEndsWithTheEpochs(t *testing.T) {
 		s.Batch(&narrow, Sampler{Seed: 5, Lanes: 4, MicroBatch: 3, Epochs: 1, Buckets: []int{2}, Balanced: true}, 8, lane)
 		rows = append(rows, narrow.Tokens[:2*narrow.Real]...)
 	}
-	if wide.Real != 4 || !slices.Equal(wide.Tokens[:8], rows) {
-		t.Errorf("%d rows %v in one lane, %v in four", wide.Real, wide.Tokens[:8], rows)
+	if wide.Real != 4 || !slices.Equal(wide.Tokens, rows) {
+		t.Errorf("%d rows %v in one lane, %v in four", wide.Real, wide.Tokens, rows)
 	}
 }
 

@@ -115,50 +115,15 @@ func (s *Set) EvalDatasets() int { return max(1, len(s.header.datasets)) + s.Wat
 func (s *Set) WatchedFiles() int { return len(s.header.watched) }
 
 // EvalBatches returns the number of a dataset's evaluation batches: batch j, in [0, EvalBatches), belongs to lane j mod Lanes.
-func (s *Set) EvalBatches(p Sampler, dataset int) int {
-	picks := s.evalPicks(p)[dataset]
-	rows := s.fittedTo(picks, p).evalRows()
-	return (len(picks) + rows - 1) / rows
-}
+func (s *Set) EvalBatches(p Sampler, dataset int) int { return len(s.evalBatches(p)[dataset]) }
 
-// fittedTo returns p if its batches can hold all of the examples, which are sorted by length. Watched examples may be too long for
-// that. Each then gets a batch of its own, whose length is a power of two, or that of the longest.
-func (s *Set) fittedTo(picks []pick, p Sampler) Sampler {
-	if len(picks) == 0 {
-		return p
-	}
-
-	longest := picks[0].tokens
-	longestTarget := 0
-	if s.header.info.Task.Output() == tasks.TargetTokens {
-		for _, x := range picks {
-			longestTarget = max(longestTarget, s.entry(x.example).labels)
-		}
-	}
-	if longest <= slices.Max(p.Buckets) && longestTarget <= p.TargetLen {
-		return p
-	}
-
-	const shortest = 128
-
-	p.MicroBatch = 1
-	p.TargetLen = longestTarget
-	p.Buckets = nil
-	for length := shortest; length < longest; length *= 2 {
-		p.Buckets = append(p.Buckets, length)
-	}
-	p.Buckets = append(p.Buckets, longest)
-	return p
-}
-
-// EvalBatch fills b with a dataset's evaluation batch j. The examples are sorted by length, as in a training step. The seed
-// affects neither which examples are evaluated nor which tokens are masked. The last batch may have empty rows.
+// EvalBatch fills b with a dataset's evaluation batch j. Each run of p.Lanes batches is like the lanes of a step, so it fits the same
+// shapes. The seed affects neither which examples are evaluated nor which tokens are masked.
 func (s *Set) EvalBatch(b *Batch, p Sampler, dataset, j int) {
-	all := s.evalPicks(p)[dataset]
-	p = s.fittedTo(all, p)
-
-	from := min(j*p.evalRows(), len(all))
-	b.picks = append(b.picks[:0], all[from:min(from+p.evalRows(), len(all))]...)
+	b.picks = b.picks[:0]
+	if all := s.evalBatches(p)[dataset]; j < len(all) {
+		b.picks = append(b.picks, all[j]...)
+	}
 
 	s.rows(b, p)
 	if b.Task != tasks.MaskedLM {
@@ -170,16 +135,17 @@ func (s *Set) EvalBatch(b *Batch, p Sampler, dataset, j int) {
 	}
 }
 
-// evaluated caches the result of evalPicks.
+// evaluated caches the result of evalBatches.
 type evaluated struct {
-	mu    sync.Mutex
-	count int
-	picks [][]pick
+	mu      sync.Mutex
+	span    span // n is the number of examples
+	rows    int
+	batches [][][]pick
 }
 
-// evalPicks returns the examples that the sampler evaluates, by dataset, and the longest first. The order in which eval_examples
-// selects them is shuffled, so that they are a fair sample, but does not depend on the seed, so that jobs can be compared.
-func (s *Set) evalPicks(p Sampler) [][]pick {
+// evalBatches returns the batches that the sampler evaluates, by dataset. The order in which eval_examples selects the examples is
+// shuffled, so that they are a fair sample, but does not depend on the seed, so that jobs can be compared.
+func (s *Set) evalBatches(p Sampler) [][][]pick {
 	count := s.ValidationLen()
 	if p.EvalExamples > 0 {
 		count = min(count, p.EvalExamples)
@@ -189,15 +155,16 @@ func (s *Set) evalPicks(p Sampler) [][]pick {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
-	if e.picks != nil && e.count == count {
-		return e.picks
+	sp := span{n: count, lanes: p.Lanes, examples: p.Layout.Examples, shared: p.Layout.Shared, reading: p.Reading}
+	rows := p.evalRows()
+	if e.span == sp && e.rows == rows {
+		return e.batches
 	}
 
-	e.count = count
-	e.picks = make([][]pick, s.EvalDatasets())
+	byDataset := make([][]pick, s.EvalDatasets())
 	add := func(position, i int) {
 		dataset := s.datasetOf(i)
-		e.picks[dataset] = append(e.picks[dataset], s.pick(uint64(position), s.Len()+i))
+		byDataset[dataset] = append(byDataset[dataset], s.pick(uint64(position), s.Len()+i))
 	}
 
 	for k := range count {
@@ -207,10 +174,15 @@ func (s *Set) evalPicks(p Sampler) [][]pick {
 		add(k, s.ValidationLen()+k)
 	}
 
-	for _, picks := range e.picks {
-		slices.SortFunc(picks, longestFirst)
+	e.span = sp
+	e.rows = rows
+	e.batches = make([][][]pick, len(byDataset))
+	for dataset, all := range byDataset {
+		for picks := range slices.Chunk(all, p.Lanes*rows) {
+			e.batches[dataset] = append(e.batches[dataset], s.divide(picks, p, (len(picks)+rows-1)/rows, rows)...)
+		}
 	}
-	return e.picks
+	return e.batches
 }
 
 // datasetOf returns the dataset of validation example i, in [0, EvalDatasets).

@@ -90,7 +90,7 @@ func TestWatchedExamplesAreNoValidationExamples(t *testing.T) {
 		t.Fatalf("%d validation examples, and %d watched in %d files: %v", s.ValidationLen(), s.WatchedLen(), s.WatchedFiles(), err)
 	}
 
-	// Watched examples have the job's shapes if they fit, and eval_examples does not limit them.
+	// Watched examples may be longer than the job's, and eval_examples does not limit them.
 	var got []string
 	for dataset := range s.EvalDatasets() {
 		for j := range s.EvalBatches(p, dataset) {
@@ -99,7 +99,7 @@ func TestWatchedExamplesAreNoValidationExamples(t *testing.T) {
 			got = append(got, fmt.Sprintf("%d: %d in %dx%d", dataset, b.Real, b.Rows, b.Len))
 		}
 	}
-	if want := []string{"0: 1 in 2x2", "1: 2 in 2x4", "3: 1 in 1x300", "3: 1 in 1x128"}; !slices.Equal(got, want) {
+	if want := []string{"0: 1 in 1x2", "1: 2 in 2x4", "3: 2 in 2x300"}; !slices.Equal(got, want) {
 		t.Errorf("the batches are %q, want %q", got, want)
 	}
 }

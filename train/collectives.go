@@ -72,13 +72,45 @@ func (c *collectives) allGather(ctx context.Context, outputs [][]float32) error 
 	for _, m := range c.roster.Members {
 		lanes = append(lanes, m.Lanes)
 	}
+	return c.gather(ctx, outputs, lanes)
+}
 
+// shareMemo exchanges what the members know of the examples that the next step draws again (engine.Memo). It is a step early, because
+// that step's lanes may start during this one's update.
+func (c *collectives) shareMemo(ctx context.Context) error {
+	memo := c.cfg.Model.Memo
+	memo.Begin(c.step - 1)
+
+	examples := c.cfg.Data.Repeats(c.cfg.Sampler, c.step)
+	if examples == nil || len(c.roster.Members) == 1 {
+		return nil
+	}
+
+	// Each member's part has its own place.
+	var told [][]float32
+	var places [][]int
+	for rank := range c.roster.Members {
+		told = append(told, memo.Tell(examples))
+		places = append(places, []int{rank})
+	}
+
+	if err := c.gather(ctx, told, places); err != nil {
+		return err
+	}
+	for _, words := range told {
+		memo.Learn(examples, words)
+	}
+	return nil
+}
+
+// gather runs the step's gather round. places lists the entries of values that each member sends.
+func (c *collectives) gather(ctx context.Context, values [][]float32, places [][]int) error {
 	c.mesh.Begin(c.step, gatherRound)
 	c.cfg.maybeKill(c.step, job.DuringGather)
 
 	ctx, cancel := c.liveness.untilStalled(ctx, memberTimeout) // The long timeout lets slower members finish their lanes.
 	defer cancel()
-	return allreduce.AllGather(ctx, c.mesh, outputs, lanes)
+	return allreduce.AllGather(ctx, c.mesh, values, places)
 }
 
 // round returns the number of the round of messages in which agree runs for a bucket. Rounds count up within a step,

@@ -59,6 +59,13 @@ func (t *Trainer) gradient(ctx context.Context, lanes *engine.Step, nodes *colle
 		}
 	}
 
+	// If the nodes remember something about each example, they share it for the examples of the next step.
+	if t.cfg.Model.Memo != nil {
+		if err := nodes.shareMemo(ctx); err != nil {
+			return err
+		}
+	}
+
 	ctx, background := newBackground(ctx)
 	defer background.stop()
 

@@ -2,6 +2,7 @@ package fakegpu
 
 import (
 	"errors"
+	"math"
 
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
@@ -49,7 +50,7 @@ func (f function) DotGeneral(
 	return y, nil
 }
 
-// FusedScaledDotProductAttention implements compute.Function for bfloat16 [B, H, T, d] with a causal mask.
+// FusedScaledDotProductAttention implements compute.Function for bfloat16 [B, H, T, d] with a causal mask, and optional lengths.
 func (f function) FusedScaledDotProductAttention(
 	q, k, v compute.Value, layout compute.AttentionAxesLayout, c *compute.ScaledDotProductAttentionConfig,
 ) (y compute.Value, states []compute.Value, err error) {
@@ -61,7 +62,7 @@ func (f function) FusedScaledDotProductAttention(
 	// cuDNN also returns softmax statistics [B, H, T] for the backward pass. The fake backward pass recomputes the
 	// softmax instead, so any tensor of that shape will do.
 	state := must(f.ReduceMax(p, 3))
-	return output, []compute.Value{state}, nil
+	return f.undefinedAfter(c.QuerySeqLen, output), []compute.Value{state}, nil
 }
 
 // FusedScaledDotProductAttentionVJP implements compute.Function (Dao et al., 2022, https://arxiv.org/abs/2205.14135,
@@ -72,6 +73,10 @@ func (f function) FusedScaledDotProductAttentionVJP(
 ) (dq, dk, dv compute.Value, err error) {
 	defer catch(&err)
 
+	// cuDNN does not read beyond a row's length.
+	y = f.fillAfter(c.QuerySeqLen, y, 0)
+	dy = f.fillAfter(c.QuerySeqLen, dy, 0)
+
 	p := f.weights(q, k, layout, c)
 	rowSums := f.reduceRows(f.ReduceSum, must(f.Mul(f.toFloat32(dy), f.toFloat32(y))))
 	dp := f.matmul(dy, 3, v, 3)
@@ -81,7 +86,23 @@ func (f function) FusedScaledDotProductAttentionVJP(
 	dq = f.toBFloat16(f.matmul(dScores, 3, k, 2))
 	dk = f.toBFloat16(f.matmul(dScores, 2, q, 2))
 	dv = f.toBFloat16(f.matmul(p, 2, dy, 2))
-	return dq, dk, dv, nil
+	return f.undefinedAfter(c.QuerySeqLen, dq), f.undefinedAfter(c.KeyValueSeqLen, dk), f.undefinedAfter(c.KeyValueSeqLen, dv), nil
+}
+
+// undefinedAfter returns x [B, H, T, d] with NaN beyond each row's length, where cuDNN may leave anything. lengths [B] may be nil.
+func (f function) undefinedAfter(lengths, x compute.Value) compute.Value {
+	return f.fillAfter(lengths, x, float32(math.NaN()))
+}
+
+func (f function) fillAfter(lengths, x compute.Value, value float32) compute.Value {
+	if lengths == nil {
+		return x
+	}
+
+	shape := must(f.Shape(x))
+	at := must(f.Iota(shapes.Make(dtypes.Int32, shape.Dimensions...), 2))
+	isToken := must(f.LessThan(at, must(f.Reshape(lengths, shape.Dim(0), 1, 1, 1))))
+	return must(f.Where(isToken, x, must(f.ConvertDType(must(f.Constant([]float32{value})), shape.DType))))
 }
 
 // weights returns the attention weights [B, H, T, T].

@@ -60,12 +60,16 @@ func (a *agent) startNode(s NodeStart, spec job.Spec) (*subprocess.Process, erro
 	d := a.cfg.Devices[s.Device]
 	opts := a.backendOptions(d)
 	opts.Threads = cmp.Or(spec.CPUThreads, opts.Threads)
-	opts.FlashAttention = spec.FlashAttention
+	opts.FlashAttention = spec.NeedsFlashAttention()
+	opts.TryFlashAttention = spec.WantsFlashAttention(s.Job.DeviceSettings)
 	choice, err := backend.Choose(s.Leave, opts)
 	if err != nil {
 		return nil, err
 	}
 	a.log.Info("backend", "device", d.Name, "why", choice.Why)
+	if choice.FlashFailure != "" {
+		a.log.Warn(choice.FlashFailure, "device", d.Name)
+	}
 
 	args, err := a.nodeArgs(s, choice)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 
 // Version is the version of entries and of the state's snapshots. Increment it with every change to either, or to Apply: all
 // coordinators must derive the same state from the same log, so they refuse a later version. earlier.go converts the earlier ones.
-const Version = 9
+const Version = 10
 
 // Entry is one change that the coordinators agreed on. Exactly one of the pointers is
 // set.

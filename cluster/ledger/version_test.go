@@ -15,11 +15,11 @@ import (
 
 // fromAnotherVersion are entries that another version of the program may write.
 var fromAnotherVersion = map[string]string{
-	"a new kind":    `{"version":9,"time":"2026-11-25T12:00:00Z","job":"j","pause":{}}`,
-	"a new field":   `{"version":9,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x","after":7}}`,
+	"a new kind":    `{"version":10,"time":"2026-11-25T12:00:00Z","job":"j","pause":{}}`,
+	"a new field":   `{"version":10,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x","after":7}}`,
 	"earlier rules": `{"version":3,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x"}}`,
-	"other rules":   `{"version":10,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x"}}`,
-	"cut by a disk": `{"version":9,`,
+	"other rules":   `{"version":11,"time":"2026-11-25T12:00:00Z","job":"j","stop":{"reason":"x"}}`,
+	"cut by a disk": `{"version":10,`,
 }
 
 // A voter that skipped an entry would have another state than the others from then on. It stops
@@ -65,7 +65,7 @@ func TestUnknownEntryStopsAVoter(t *testing.T) {
 func TestUnknownSnapshotIsRefused(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{
-		`{"version":3,"jobs":{}}`, `{"version":10,"jobs":{"j":{}}}`, `{"version":9,"jobs":{"j":{"paused":true}}}`,
+		`{"version":3,"jobs":{}}`, `{"version":11,"jobs":{"j":{}}}`, `{"version":10,"jobs":{"j":{"paused":true}}}`,
 	} {
 		if _, err := DecodeState([]byte(text)); !errors.Is(err, ErrOtherVersion) {
 			t.Errorf("%s: %v", text, err)

@@ -176,7 +176,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 	return m, err
 }
 
-// settingsOn decides on bf16 and gradient checkpointing, unless the recipe has done so.
+// settingsOn decides on bf16, flash attention and gradient checkpointing, unless the recipe has done so.
 func (c compiler) settingsOn(be *backend.Backend, settings model.Settings, info wire.JobInfo) (model.Settings, error) {
 	settings, err := settings.ForBackend(be.Choice(), info.DeviceSettings)
 	if err != nil {
@@ -201,12 +201,9 @@ func fingerprintOf(set *devices.Set, spec job.Spec, jobFingerprint string) ([32]
 		return [32]byte{}, err
 	}
 
-	rows, lengths := spec.PassShapes()
-	batch := devices.TestBatch{Rows: rows, Lengths: lengths, TargetLen: spec.SamplerConfig().TargetLen, Seed: spec.Seed}
-
 	var fingerprint [32]byte
 	runTestBatches := func(func()) (err error) {
-		fingerprint, err = set.Fingerprint(batch, q, jobFingerprint)
+		fingerprint, err = set.Fingerprint(q, jobFingerprint)
 		return err
 	}
 

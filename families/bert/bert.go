@@ -4,9 +4,7 @@
 //
 // They share one graph, a post-norm encoder. The type family describes their module names and small differences.
 //
-// Every token attends to all tokens of its row. nn.Sequence.Mask also carries the token type IDs: it is 0 for
-// padding, 1 for the first text of a pair (type 0), and 2 for the second (type 1). The position of a token is the
-// number of tokens before it, which matches Hugging Face if the padding is on the right.
+// Every token attends to all tokens of its text. The second text of a pair has the token type 1.
 //
 // Parameters are declared where the graph uses them, not in a separate list. A configuration
 // with an unsupported feature (relative positions, a decoder, an unknown activation) is
@@ -76,67 +74,49 @@ func (m Model) embed(p nn.Params, rows int, ids *Node) *Node {
 	return nn.EmbeddingOf(p, p.Weight("weight", nn.Normal(m.InitializerRange), rows, m.HiddenSize), ids)
 }
 
-// Hidden returns the last hidden states [B, T, d] of a sequence. For a classifier it returns only the first
-// token's state [B, 1, d].
+// Hidden returns the last hidden states [B, T, d] of a sequence. For a classifier it returns only the state of each
+// text's first token, [B, E, d].
 func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
 	p = p.In(m.family.root)
 
 	positions := AddScalar(s.Positions, int32(m.firstPosition()))
 	x := Add(s.X, m.embed(p.In("embeddings", "position_embeddings"), m.MaxPositionEmbeddings, positions))
 	if m.TypeVocabSize > 0 {
-		x = Add(x, m.embed(p.In("embeddings", "token_type_embeddings"), m.TypeVocabSize, m.tokenTypes(s)))
+		x = Add(x, m.embed(p.In("embeddings", "token_type_embeddings"), m.TypeVocabSize, MinScalar(s.Types, int32(m.TypeVocabSize-1))))
 	}
 	x = m.normalize(p.In("embeddings", "LayerNorm"), x)
 
 	stack := nn.Layers{Count: m.NumHiddenLayers, KVHeads: m.NumAttentionHeads, HeadDim: m.HiddenSize / m.NumAttentionHeads}
 	return nn.Blocks(p, stack, func(i int, in []*Node) *Node {
-		allTokens := in[0]
-
-		// A classifier reads only the first token, so the last layer skips the others.
-		neededTokens := allTokens
-		if s.Classify && i == m.NumHiddenLayers-1 {
-			neededTokens = Slice(allTokens, AxisRange(), AxisRange(0, 1))
-		}
-
-		positionBias := m.positionBias(p, neededTokens, allTokens)
-		return m.layer(p.In(m.family.layers, i), neededTokens, allTokens, positionBias, s)
+		// A classifier reads only the first tokens, so the last layer skips the others.
+		onlyFirst := s.Classify && i == m.NumHiddenLayers-1
+		return m.layer(p.In(m.family.layers, i), in[0], s, m.scores(p), onlyFirst)
 	}, x)
 }
 
-// positionBias returns the relative position bias [1, H, T or 1, T], or nil if the family has none. It has a row
-// for each query token in x, which may be only the first token, and a column for each key token in allTokens.
-func (m Model) positionBias(p nn.Params, x, allTokens *Node) *Node {
+// scores returns the options of attention. p is the root module, below which all layers find one relative position bias.
+func (m Model) scores(p nn.Params) nn.Scores {
+	scores := nn.Scores{Scale: 1 / math.Sqrt(float64(m.HiddenSize/m.NumAttentionHeads))}
 	if !m.family.relativeBias {
-		return nil
+		return scores
 	}
 
 	bias := nn.RelativeBias{Buckets: 32, MaxDistance: 128, Bidirectional: true}
-	t := allTokens.Shape().Dim(1)
 	table := p.In("encoder", "relative_attention_bias").Weight("weight", nn.Normal(m.InitializerRange), bias.Buckets, m.NumAttentionHeads)
-	return bias.Of(table, SliceAxis(nn.Distances(p, t, t), 1, AxisRange(0, x.Shape().Dim(1))))
-}
-
-// tokenTypes returns the token type IDs, int32 [B, T]. Padding has type 0. In packed rows, all tokens have type 0.
-func (m Model) tokenTypes(s nn.Sequence) *Node {
-	if s.Packed {
-		return ZerosLike(s.Mask)
-	}
-
-	last := int32(m.TypeVocabSize - 1)
-	return MinScalar(MaxScalar(AddScalar(s.Mask, int32(-1)), int32(0)), last)
+	scores.Bias = func(distances *Node) *Node { return bias.Of(table, distances) }
+	return scores
 }
 
 func (m Model) normalize(p nn.Params, x *Node) *Node { return nn.LayerNorm(p, x, m.LayerNormEps) }
 
 // layer applies attention and the feed-forward sublayer, each followed by a residual connection and a norm.
-// allTokens [B, T, d] is the output of the previous layer. x holds the tokens whose output is needed: it is either
-// allTokens itself, or only the first token [B, 1, d].
-func (m Model) layer(p nn.Params, x, allTokens, positionBias *Node, s nn.Sequence) *Node {
+// x [B, T, d] is the output of the previous layer. With onlyFirst, the result has only each text's first token.
+func (m Model) layer(p nn.Params, x *Node, s nn.Sequence, scores nn.Scores, onlyFirst bool) *Node {
 	f := m.family
 	attentionNorm := func(x *Node) *Node { return m.normalize(p.In(f.attentionNorm), x) }
 	outputNorm := func(x *Node) *Node { return m.normalize(p.In(f.outputNorm), x) }
 
-	a := m.attention(p, x, allTokens, positionBias, s)
+	x, a := m.attention(p, x, s, scores, onlyFirst)
 	x = attentionNorm(nn.AddResidual(p.In(f.attentionBottleneck), nn.Residual{X: x, A: a, Norm: attentionNorm}))
 
 	h := nn.Activate(m.HiddenAct, m.linear(p.In(f.up).As(nn.Up), x, m.IntermediateSize)) // [..., intermediate_size]
@@ -144,27 +124,30 @@ func (m Model) layer(p nn.Params, x, allTokens, positionBias *Node, s nn.Sequenc
 	return outputNorm(nn.AddResidual(p.In(f.outputBottleneck), nn.Residual{X: x, A: y, FeedForward: true, Norm: outputNorm}))
 }
 
-// attention computes multi-head attention, with queries from x [B, T or 1, d], and keys and values from allTokens [B, T, d].
-func (m Model) attention(p nn.Params, x, allTokens, positionBias *Node, s nn.Sequence) *Node {
+// attention computes multi-head attention over x [B, T, d]. It also returns the part of x that it has the outputs for.
+func (m Model) attention(p nn.Params, x *Node, s nn.Sequence, scores nn.Scores, onlyFirst bool) (queries, y *Node) {
 	f := m.family
 	d := m.HiddenSize
-	t := allTokens.Shape().Dim(1)
+
+	queries = x
+	var first nn.Sequence
+	if onlyFirst {
+		queries, first = s.FirstTokens(x)
+	}
 
 	project := func(name string, role nn.Role, x *Node) *Node {
 		return nn.SplitHeads(m.linear(p.In(name).As(role), x, d), m.NumAttentionHeads)
 	}
-	q := project(f.query, nn.Query, x) // [B, H, T or 1, hd]
-	k := project(f.key, nn.Key, allTokens)
-	v := project(f.value, nn.Value, allTokens)
-	k, v = nn.SelfCache(p, k, v)
+	q := project(f.query, nn.Query, queries) // [B, H, T or E, hd]
+	k := project(f.key, nn.Key, x)
+	v := project(f.value, nn.Value, x)
 
-	bias := nn.PaddingMask(s, k.Shape().Dim(2)-t)
-	if positionBias != nil {
-		bias = Add(bias, positionBias)
+	if onlyFirst {
+		y = nn.Attend(p, first, s, q, k, v, scores)
+	} else {
+		y = nn.SelfAttention(p, s, q, k, v, scores)
 	}
-
-	y := nn.Attention(q, k, v, bias, 1/math.Sqrt(float64(d/m.NumAttentionHeads)))
-	return m.linear(p.In(f.output).As(f.outputRole()), nn.MergeHeads(y), d)
+	return queries, m.linear(p.In(f.output).As(f.outputRole()), nn.MergeHeads(y), d)
 }
 
 func (m Model) linear(p nn.Params, x *Node, out int) *Node {

@@ -12,8 +12,11 @@ import (
 	"github.com/gomlx/gomlx/core/tensors"
 
 	"carillon/backend/backendtest"
+	"carillon/job/layout"
 	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/nn"
+	"carillon/shard"
 )
 
 // BERT without a head gives transformers' hidden states for texts of unequal length, some
@@ -42,7 +45,8 @@ func TestHiddenStatesMatchTheReference(t *testing.T) {
 	got := params.compute(t, b, func(p nn.Params, s nn.Sequence, ids *Node) []*Node {
 		s.X = m.Embed(p, ids)
 		x := m.Hidden(p, s)
-		return []*Node{x, m.features(p, x)}
+		first, _ := s.FirstTokens(x)
+		return []*Node{x, m.features(p, first)}
 	})
 
 	states := floats(want["last_hidden_state"])
@@ -185,13 +189,13 @@ func (v values) compute(t *testing.T, b batch, build func(nn.Params, nn.Sequence
 		p := nn.NewParams(g, noMethod{}, func(d nn.Decl) *Node {
 			return Const(g, tensors.FromFlatDataAndDimensions(v.param(d), d.Shape...))
 		}, nil)
-		return build(p, nn.Sequence{Mask: in[1], Positions: in[2]}, in[0])
+		return build(p, b.sequence(g), in[0])
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	results, err := exec.Call(node(b.ids), node(b.mask), node(b.positions()))
+	results, err := exec.Call(node(b.ids))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -206,13 +210,25 @@ func (v values) compute(t *testing.T, b batch, build func(nn.Params, nn.Sequence
 	return out
 }
 
-// positions counts tokens from the left; padding is on the right.
-func (b batch) positions() []int32 {
-	at := make([]int32, len(b.ids))
-	for i := range at {
-		at[i] = int32(i % (len(at) / b.rows))
+// sequence returns the batch's index as constants. Its padding is on the right.
+func (b batch) sequence(g *Graph) (s nn.Sequence) {
+	in := shard.Batch{Task: tasks.MaskedLM, Rows: b.rows, Len: len(b.ids) / b.rows, Tokens: b.ids, Mask: b.mask}
+
+	var rows [][]layout.Text
+	for row := range b.rows {
+		rows = append(rows, in.Texts(row, layout.Reading{}))
 	}
-	return at
+
+	shape := layout.Shape{Rows: in.Rows, Size: layout.Size{Tokens: in.Len}, Texts: 1}
+	list := shape.Pass(rows...).Input
+	s.Side = shape.Input()
+
+	values := list.Fields(s.Side)
+	for i, f := range s.Fields(s.Side) {
+		*f.Value = Reshape(Const(g, *values[i].Value), f.Dims...)
+	}
+	s.Positions = s.Depths
+	return s
 }
 
 // read reads the tensors of a file with four bytes per element.

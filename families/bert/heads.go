@@ -8,7 +8,7 @@ import (
 	"carillon/nn"
 )
 
-// Score returns a classifier's n outputs [B, n] for hidden states x [B, T, d].
+// Score returns a classifier's n outputs [B·E, n] for the hidden states x [B, E, d] of the first tokens.
 func (m Model) Score(p nn.Params, x *Node, _ nn.Sequence, n int) *Node {
 	f := m.family
 	h := m.features(p, x)
@@ -18,10 +18,10 @@ func (m Model) Score(p nn.Params, x *Node, _ nn.Sequence, n int) *Node {
 	return m.linear(p.In(f.classifier), h, n)
 }
 
-// features returns the classifier's input [B, d]: the hidden state of the first token
+// features returns the classifier's input [B·E, d]: the hidden state of the first token
 // ([CLS] or <s>), through the pooler if there is one.
 func (m Model) features(p nn.Params, x *Node) *Node {
-	first := Squeeze(Slice(x, AxisRange(), AxisElem(0)), 1)
+	first := Reshape(x, -1, m.HiddenSize)
 	if m.family.pooler == "" {
 		return first
 	}

@@ -15,10 +15,10 @@ type Model struct {
 	layers []layer
 }
 
-// Score returns a classifier's outputs [B, n] for hidden states [B, T, d]: a linear layer
-// without a bias on the last token of each row.
+// Score returns a classifier's outputs [B·E, n] for hidden states [B, T, d]: a linear layer
+// without a bias on the last token of each text.
 func (m Model) Score(p nn.Params, hidden *Node, s nn.Sequence, n int) *Node {
-	return m.linear(p.In("score"), nn.PickRows(hidden, nn.LastTokens(s.Mask)), n, false)
+	return m.linear(p.In("score"), nn.Poolings["last"](hidden, s), n, false)
 }
 
 // Hidden returns the last hidden states of a sequence: [B, T, d].
@@ -110,11 +110,7 @@ func (b *block) attention(x *Node) *Node {
 	}
 	k, v = b.keysValues(k, v) // [B, KV, T, hd]
 
-	attend := nn.CausalAttention
-	if !m.Causal {
-		attend = nn.BidirectionalAttention
-	}
-	y := nn.MergeHeads(attend(b.p, b.s, q, k, v, b.scores))
+	y := nn.MergeHeads(nn.SelfAttention(b.p, b.s, q, k, v, b.scores))
 	if gate != nil {
 		y = Mul(y, Logistic(gate))
 	}

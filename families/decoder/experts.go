@@ -110,7 +110,7 @@ func (b *block) sparseFeedForward(x *Node) *Node {
 	mixture := m.mixture()
 	mixture.Router = func() *Node { return nn.RouterOf(b.p.In(m.router), x, m.NumLocalExperts, m.InitializerRange) }
 
-	y := mixture.Apply(b.p.In(m.experts), x, b.s.Mask)
+	y := mixture.Apply(b.p.In(m.experts), x, b.s.Counts)
 	if m.SharedExpertIntermediateSize == 0 {
 		return y
 	}
@@ -132,6 +132,6 @@ func (b *block) addGemma4Experts(x, dense *Node) *Node {
 		return m.linear(router.In("proj").As(nn.Router), MulScalar(in, 1/math.Sqrt(float64(m.HiddenSize))), m.NumLocalExperts, false)
 	}
 
-	y := mixture.Apply(b.p.In("experts"), norm("pre_feedforward_layernorm_2", x), b.s.Mask)
+	y := mixture.Apply(b.p.In("experts"), norm("pre_feedforward_layernorm_2", x), b.s.Counts)
 	return Add(norm("post_feedforward_layernorm_1", dense), norm("post_feedforward_layernorm_2", y))
 }

@@ -86,7 +86,7 @@ func (m Model) newLayer(i int) (l layer, err error) {
 	l.NumKeyValueHeads = cmp.Or(override.NumKeyValueHeads, m.NumKeyValueHeads, m.NumAttentionHeads)
 	l.HeadDim = cmp.Or(override.HeadDim, m.HeadDim, m.HiddenSize/m.NumAttentionHeads)
 
-	l.scores = nn.Scores{Scale: 1, Cap: m.AttnLogitSoftcapping}
+	l.scores = nn.Scores{Scale: 1, Cap: m.AttnLogitSoftcapping, Causal: m.causal()}
 	if !m.unscaledScores {
 		l.scores.Scale = cmp.Or(m.AttentionMultiplier, 1/math.Sqrt(cmp.Or(m.QueryPreAttnScalar, float64(l.HeadDim))))
 	}

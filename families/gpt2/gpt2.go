@@ -54,10 +54,10 @@ func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
 	return nn.LayerNorm(p.In("ln_f"), x, m.LayerNormEpsilon)
 }
 
-// Score returns a classifier's outputs [B, n] for the hidden states x [B, T, d]: a linear
-// layer without a bias on the last token of each row.
+// Score returns a classifier's outputs [B·E, n] for the hidden states x [B, T, d]: a linear
+// layer without a bias on the last token of each text.
 func (m Model) Score(p nn.Params, x *Node, s nn.Sequence, n int) *Node {
-	last := nn.PickRows(x, nn.LastTokens(s.Mask))
+	last := nn.Poolings["last"](x, s)
 	return nn.MatT(last, p.In("score").Weight("weight", nn.Normal(m.InitializerRange), n, m.NEmbd))
 }
 
@@ -77,7 +77,7 @@ func (m Model) attention(p nn.Params, layer int, x *Node, s nn.Sequence) *Node {
 	d := m.NEmbd
 	qkv := nn.Conv1D(p.In("c_attn").As(nn.Query|nn.Key|nn.Value), x, 3*d, m.InitializerRange)
 	q, k, v := nn.SplitQKV(qkv, m.NHead)
-	y := nn.MergeHeads(nn.CausalAttention(p, s, q, k, v, nn.Scores{Scale: m.scale(layer)}))
+	y := nn.MergeHeads(nn.SelfAttention(p, s, q, k, v, nn.Scores{Scale: m.scale(layer), Causal: true}))
 	return nn.Conv1D(p.In("c_proj").As(nn.AttentionOutput), y, d, m.residualStd())
 }
 

@@ -46,7 +46,7 @@ func (m Model) attention(p nn.Params, l layer, x *Node, s nn.Sequence) *Node {
 	cos, sin := l.rotary.AnglesOfBlock(p, s.Positions)
 	scores := nn.Scores{Scale: 1 / math.Sqrt(float64(d/m.NumAttentionHeads)), Window: l.window}
 
-	y := nn.BidirectionalAttention(p, s, nn.Rotate(q, cos, sin), nn.Rotate(k, cos, sin), v, scores)
+	y := nn.SelfAttention(p, s, nn.Rotate(q, cos, sin), nn.Rotate(k, cos, sin), v, scores)
 	return m.linear(p.In("Wo").As(nn.AttentionOutput), nn.MergeHeads(y), d, m.AttentionBias)
 }
 
@@ -64,9 +64,9 @@ func (m Model) Transform(p nn.Params, x *Node) *Node {
 	return m.norm(p.In("norm"), nn.Activate(m.ClassifierActivation, x))
 }
 
-// Score returns a classifier's n outputs [B, n] for hidden states x [B, T, d].
+// Score returns a classifier's n outputs [B·E, n] for hidden states x [B, T, d].
 func (m Model) Score(p nn.Params, x *Node, s nn.Sequence, n int) *Node {
-	pooled := nn.Poolings[m.ClassifierPooling](x, s.Mask)
+	pooled := nn.Poolings[m.ClassifierPooling](x, s)
 	return m.linear(p.In("classifier"), m.Transform(p, pooled), n, true)
 }
 

@@ -13,7 +13,7 @@ type stack struct {
 	m      Model
 	p      nn.Params // the module "encoder" or "decoder"
 	causal bool      // whether this is the decoder, whose tokens attend only to earlier ones
-	mask   *Node     // the encoder's padding mask
+	s      nn.Sequence
 }
 
 // selfAttention applies the self-attention sublayer at p to x [B, T, d].
@@ -24,42 +24,29 @@ func (a stack) selfAttention(p nn.Params, x *Node) *Node {
 	k := a.m.heads(module, "k", y)
 	v := a.m.heads(module, "v", y)
 
-	if a.causal {
-		k, v = nn.SelfCache(module, k, v)
-	}
-	bias := a.bias(x.Shape().Dim(1), k.Shape().Dim(2))
-	return nn.AddResidual(p, nn.Residual{X: x, A: a.m.attend(module, q, k, v, bias)})
+	y = nn.SelfAttention(module, a.s, q, k, v, nn.Scores{Scale: 1, Causal: a.causal, Bias: a.positionBias})
+	return nn.AddResidual(p, nn.Residual{X: x, A: a.m.output(module, y)})
 }
 
-// bias returns the attention bias for t queries and n keys. It is the sum of the mask and the relative position
-// bias, whose table is stored in the first layer. The keys may outnumber the queries: they also include cached tokens
-// and the virtual tokens of prefix tuning, which count as earlier positions.
-func (a stack) bias(t, n int) *Node {
-	p := a.p.In("block", 0, "layer", 0, "SelfAttention")
-	distances := nn.Distances(p, t, n)
-	bias := a.m.positionBias(p, distances, !a.causal)
-	if a.causal {
-		return Add(bias, nn.HideLater(distances, 0))
-	}
-	return Add(bias, a.mask)
-}
-
-// positionBias returns the relative position bias [B, H, t, n] for distances [B, t, n].
-func (m Model) positionBias(p nn.Params, distances *Node, bidirectional bool) *Node {
-	init := nn.Normal(m.InitializerFactor / math.Sqrt(float64(m.DModel)))
-	table := p.In("relative_attention_bias").Weight("weight", init, m.Buckets, m.NumHeads)
-	bias := nn.RelativeBias{Buckets: m.Buckets, MaxDistance: m.MaxDistance, Bidirectional: bidirectional}
-	return bias.Of(table, distances)
+// positionBias returns the relative position bias [B, H, t, n] for distances [B, t, n]. Its table is stored in the first layer.
+func (a stack) positionBias(distances *Node) *Node {
+	m := a.m
+	p := a.p.In("block", 0, "layer", 0, "SelfAttention", "relative_attention_bias")
+	table := p.Weight("weight", nn.Normal(m.InitializerFactor/math.Sqrt(float64(m.DModel))), m.Buckets, m.NumHeads)
+	return nn.RelativeBias{Buckets: m.Buckets, MaxDistance: m.MaxDistance, Bidirectional: !a.causal}.Of(table, distances)
 }
 
 // crossAttention is the sublayer at p in which the decoder's x [B, Td, d] attends to the
 // encoder's output memory [B, T, d].
-func (m Model) crossAttention(p nn.Params, x, memory, padding *Node) *Node {
+func (a stack) crossAttention(p nn.Params, x, memory *Node, source nn.Sequence) *Node {
+	m := a.m
 	y := m.norm(p.In("layer_norm"), x)
 	module := p.In("EncDecAttention")
 	q := m.heads(module, "q", y)
 	k, v := nn.CrossCache(module, func() (k, v *Node) { return m.heads(module, "k", memory), m.heads(module, "v", memory) })
-	return nn.AddResidual(p, nn.Residual{X: x, A: m.attend(module, q, k, v, padding), Cross: true})
+
+	y = nn.CrossAttention(a.s, source, q, k, v, nn.Scores{Scale: 1})
+	return nn.AddResidual(p, nn.Residual{X: x, A: m.output(module, y), Cross: true})
 }
 
 var roles = map[string]nn.Role{"q": nn.Query, "k": nn.Key, "v": nn.Value}
@@ -74,8 +61,7 @@ func (m Model) heads(p nn.Params, name string, x *Node) *Node {
 	return nn.SplitHeads(m.linear(p.In(name).As(roles[name]), x, m.NumHeads*m.DKV, fan), m.NumHeads)
 }
 
-// attend returns the attention's output [B, T, d].
-func (m Model) attend(p nn.Params, q, k, v, bias *Node) *Node {
-	y := nn.MergeHeads(nn.Attention(q, k, v, bias, 1))
-	return m.linear(p.In("o").As(nn.AttentionOutput), y, m.DModel, m.NumHeads*m.DKV)
+// output projects the attention y [B, H, T, kv] to [B, T, d].
+func (m Model) output(p nn.Params, y *Node) *Node {
+	return m.linear(p.In("o").As(nn.AttentionOutput), nn.MergeHeads(y), m.DModel, m.NumHeads*m.DKV)
 }

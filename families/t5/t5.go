@@ -64,7 +64,7 @@ func (m Model) Embed(p nn.Params, ids *Node) *Node { return m.EmbedIn("encoder.e
 // Hidden returns the encoder's last hidden states for a sequence: [B, T, d].
 func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
 	p = p.In("encoder")
-	e := stack{m: m, p: p, mask: nn.PaddingMask(s, 0)}
+	e := stack{m: m, p: p, s: s}
 	x := nn.Blocks(p, nn.Layers{Count: m.NumLayers}, func(i int, in []*Node) *Node {
 		block := p.In("block", i)
 		return m.feedForward(block.In("layer", 1), e.selfAttention(block.In("layer", 0), in[0]))
@@ -72,15 +72,13 @@ func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
 	return m.norm(p.In("final_layer_norm"), x)
 }
 
-// Decode returns the decoder's last hidden states [B, Td, d] for its input ids (int32 [B, Td]). memory [B, T, d] is
-// the encoder's output for s. ids must be padded on the right, where the causal mask hides the padding. In a
-// generation step, ids contains one token per row, and memory is nil, because cross-attention reads its cache.
-func (m Model) Decode(p nn.Params, ids, memory *Node, s nn.Sequence) *Node {
-	x := m.EmbedIn("decoder.embed_tokens", p, ids)
+// Decode returns the decoder's last hidden states [B, Td, d] for the tokens of target. memory [B, T, d] is the
+// encoder's output for source. In a generation step, memory is nil, because cross-attention reads its cache.
+func (m Model) Decode(p nn.Params, target, source nn.Sequence, memory *Node) *Node {
+	x := m.EmbedIn("decoder.embed_tokens", p, target.Tokens)
 	p = p.In("decoder")
 
-	d := stack{m: m, p: p, causal: true}
-	padding := nn.PaddingMask(s, 0) // [B, 1, 1, T]
+	d := stack{m: m, p: p, s: target, causal: true}
 	blocks := nn.Layers{First: m.NumLayers, Count: m.NumDecoderLayers, KVHeads: m.NumHeads, HeadDim: m.DKV}
 	var shared []*Node
 	if memory != nil {
@@ -92,7 +90,7 @@ func (m Model) Decode(p nn.Params, ids, memory *Node, s nn.Sequence) *Node {
 		y := d.selfAttention(block.In("layer", 0), in[0])
 
 		// The last input is the block's own node for memory. A generation step has none, and ignores this argument.
-		y = m.crossAttention(block.In("layer", 1), y, in[len(in)-1], padding)
+		y = d.crossAttention(block.In("layer", 1), y, in[len(in)-1], source)
 		return m.feedForward(block.In("layer", 2), y)
 	}, x, shared...)
 

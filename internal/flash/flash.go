@@ -19,21 +19,31 @@ func WithCapability(c compute.Capabilities) compute.Capabilities {
 
 // Attention computes causal self-attention with cuDNN, in bfloat16 (Dao et al., 2022, https://arxiv.org/abs/2205.14135).
 // q is [B, H, T, hd], and k and v are [B, KV, T, hd], for B rows, H query heads, KV key/value heads, T tokens and a head
-// dimension of hd. Long rows run a part of their heads at a time, which bounds the Workspace of the backward pass.
+// dimension of hd. lengths (int32 [B]) may be nil, or give each row's number of tokens, at least 1. cuDNN then skips the rest of the row,
+// where the result and the gradients are undefined. Long rows run a part of their heads at a time, which bounds the Workspace of the backward pass.
+//
+// The result has the type of q.
 //
 // It panics, like other graph functions, if the backend lacks flash attention or its gradient. GoMLX would silently use
 // plain attention, which has other bits and needs more memory than was predicted.
-func Attention(q, k, v *Node, scale float64) *Node { return attention(q, k, v, scale, maxScoreBytes) }
+func Attention(q, k, v, lengths *Node, scale float64) *Node {
+	return attention(q, k, v, lengths, scale, maxScoreBytes)
+}
 
 // attention is Attention, with as many heads in each call of cuDNN as have scores of at most limit bytes.
-func attention(q, k, v *Node, scale float64, limit int64) *Node {
+func attention(q, k, v, lengths *Node, scale float64, limit int64) *Node {
 	dims := q.Shape().Dimensions
-	half := func(x *Node) *Node { return ConvertDType(RepeatHeads(x, dims[1]), dtypes.BFloat16) }
+	half := func(x *Node) *Node {
+		if x.Shape().Dim(1) < dims[1] {
+			x = RepeatHeads(ConvertDType(x, dtypes.Float32), dims[1])
+		}
+		return ConvertDType(x, dtypes.BFloat16)
+	}
 
 	heads := dims[0] * dims[1]
 	size := headsPerPart(heads, dims[2], limit)
 	if size == heads {
-		return ConvertDType(fused(half(q), half(k), half(v), scale), dtypes.Float32)
+		return ConvertDType(fused(half(q), half(k), half(v), lengths, scale), q.DType())
 	}
 
 	// The keys and values are repeated first, so a part may end within a group of heads that share them.
@@ -43,14 +53,20 @@ func attention(q, k, v *Node, scale float64, limit int64) *Node {
 
 	outputs := make([]*Node, len(queries))
 	for i := range outputs {
-		outputs[i] = fused(queries[i], keys[i], values[i], scale)
+		var ofPart *Node
+		if lengths != nil {
+			ofHeads := Reshape(BroadcastToDims(ExpandDims(lengths, 1), dims[0], dims[1]), heads)
+			ofPart = Slice(ofHeads, AxisRange(i*size, min(heads, (i+1)*size)))
+		}
+		outputs[i] = fused(queries[i], keys[i], values[i], ofPart, scale)
 	}
-	return ConvertDType(Reshape(Concatenate(outputs, 1), dims...), dtypes.Float32)
+	return ConvertDType(Reshape(Concatenate(outputs, 0), dims...), q.DType())
 }
 
 // fused is one call of cuDNN, for q, k and v [B, H, T, hd] in bfloat16.
-func fused(q, k, v *Node, scale float64) *Node {
-	y := nn.FusedScaledDotProductAttention(q, k, v, compute.AttentionAxesLayoutBHSD, &nn.FusedSDPAConfig{Causal: true, Scale: scale})
+func fused(q, k, v, lengths *Node, scale float64) *Node {
+	config := &nn.FusedSDPAConfig{Causal: true, Scale: scale, QuerySeqLen: lengths, KVSeqLen: lengths}
+	y := nn.FusedScaledDotProductAttention(q, k, v, compute.AttentionAxesLayoutBHSD, config)
 
 	// The fused operation has several outputs, and y selects the first.
 	isFused := y.Inputs()[0].Type() == NodeTypeFusedScaledDotProductAttention
@@ -61,13 +77,14 @@ func fused(q, k, v *Node, scale float64) *Node {
 	return y
 }
 
-// splitHeads cuts the heads of all rows of x [B, H, T, hd] into parts [1, size, T, hd]. The last part may be smaller.
+// splitHeads cuts the heads of all rows of x [B, H, T, hd] into parts [size, 1, T, hd]. The last part may be smaller. Each head becomes a
+// row, because a part may span rows of different lengths.
 func splitHeads(x *Node, size int) (parts []*Node) {
-	x = Reshape(x, 1, -1, x.Shape().Dim(2), x.Shape().Dim(3))
-	heads := x.Shape().Dim(1)
+	x = Reshape(x, -1, 1, x.Shape().Dim(2), x.Shape().Dim(3))
+	heads := x.Shape().Dim(0)
 
 	for from := 0; from < heads; from += size {
-		parts = append(parts, SliceAxis(x, 1, AxisRange(from, min(from+size, heads))))
+		parts = append(parts, SliceAxis(x, 0, AxisRange(from, min(from+size, heads))))
 	}
 	return parts
 }

@@ -30,7 +30,7 @@ func TestPartsGiveTheResultsOfOneCall(t *testing.T) {
 		t.Helper()
 
 		e, err := NewExec(be, func(q, k, v, dy *Node) []*Node {
-			y := flash.AttentionWithLimit(q, k, v, 0.5, int64(mostHeads)*flash.ScoreBytes(length))
+			y := flash.AttentionWithLimit(q, k, v, nil, 0.5, int64(mostHeads)*flash.ScoreBytes(length))
 			gradients := autodiff.Gradient(ReduceAllSum(Mul(y, dy)), q, k, v)
 			calls = headsOfCalls(q.Graph(), NodeTypeFusedScaledDotProductAttentionVJP)
 			return append([]*Node{y}, gradients...)
@@ -92,7 +92,7 @@ func TestLongRowsRunInParts(t *testing.T) {
 		g := NewGraph(backendtest.FakeGPUOnGo(t, 0).Compute(), "test")
 		q := Parameter(g, "q", shapes.Make(dtypes.Float32, tt.rows, tt.heads, tt.length, 8))
 
-		y := flash.Attention(q, q, q, 1)
+		y := flash.Attention(q, q, q, nil, 1)
 		if got := headsOfCalls(g, NodeTypeFusedScaledDotProductAttention); !slices.Equal(got, tt.want) || !y.Shape().Equal(q.Shape()) {
 			t.Errorf("%s: got %s from calls with %v heads; want %v", q.Shape(), y.Shape(), got, tt.want)
 		}

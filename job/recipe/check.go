@@ -9,6 +9,7 @@ import (
 
 	"carillon/internal/wordlist"
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
 // keyError is an error about the value of one recipe key.
@@ -21,6 +22,12 @@ func checkSpec(s job.Spec) error {
 	r := &resolver{spec: s, facts: Facts{Saved: &s}}
 	if all := r.problems(); len(all) > 0 {
 		return all[0]
+	}
+	if err := s.Layout.Check(); err != nil {
+		return fmt.Errorf("layout: %w", err)
+	}
+	if hasTargets := s.Layout.Longest.Targets > 0; !s.Layout.IsZero() && hasTargets != (s.TaskType == tasks.Seq2SeqLM) {
+		return fmt.Errorf("layout: expected targets exactly if task_type is %s", tasks.Seq2SeqLM)
 	}
 	return s.Input.CheckEmbeddings()
 }

@@ -2,6 +2,7 @@ package recipe
 
 import (
 	"carillon/job"
+	"carillon/job/layout"
 	"carillon/job/tasks"
 )
 
@@ -122,9 +123,9 @@ type Tokens struct {
 
 	// The following lengths are in tokens. sequence_len may still have to be chosen from them, so they are measured
 	// with the examples limited to the largest value that it could get.
-	Lengths []int   // length of each example, or quantiles of very many; nil if examples are packed
-	Groups  [][]int // lengths of each example's rows, for a task with groups
-	Target  int     // length of the longest target, for seq2seq_lm
+	Lengths []int // length of each example, or quantiles of very many; nil if examples are packed
+	Mean    MeanSizes
+	Target  int // length of the longest target, for seq2seq_lm
 	// ReplaysText means that a dataset with replay: true is plain text, so its rows are a full sequence_len long.
 	ReplaysText bool
 	Replayed    []Longest // maximum lengths in each dataset with replay: true, except plain text
@@ -137,10 +138,19 @@ type Tokens struct {
 	// These fields are known only after sequence_len is final, and the data has been tokenized with it.
 	Epoch         Rows // what an epoch trains on, with the replayed rows
 	Validation    Rows
+	Sample        []layout.Example // some training examples, to which the lanes are fitted
+	Longest       Longest
 	LongestAnswer int
 	GroupRows     int       // number of rows of the largest group
 	HeadBias      []float32 // the initial bias of a new classification head
 	RareClass     string    // a class with at most a quarter as many examples as the most common one, or ""
+}
+
+// MeanSizes are the mean tokens of an example, with those of its target and of all its rows.
+type MeanSizes struct {
+	Whole    int
+	Distinct int // counting once what its own rows share, such as the prompt of a preference
+	Shared   int // the part of Distinct with which another example begins too
 }
 
 // Rows counts rows of the tokenized dataset, which are examples or packs of them, and their tokens.
@@ -154,10 +164,5 @@ type Longest struct{ Example, Target int }
 func NeedsLengths(r Recipe, s job.Spec) bool {
 	hasBatch := r.Has("lanes") && r.Has("micro_batch_size")
 	hasLengths := r.Has("length_buckets") && (r.Has("max_target_length") || s.TaskType != tasks.Seq2SeqLM)
-
-	hasLanes := !mayPack(s)
-	if r.Has("padding_free") {
-		hasLanes = !s.PaddingFree || r.Has("packed_lengths")
-	}
-	return !s.SamplePacking && (!hasBatch || !hasLengths || !hasLanes)
+	return !s.SamplePacking && (!hasBatch || !hasLengths)
 }

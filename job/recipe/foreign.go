@@ -222,8 +222,8 @@ var foreignKeys = []foreignKey{
 	},
 
 	// Kernels, memory and machines
-	{switchedOn, "flash_attn", "write flash_attention: true, which needs bf16 and an NVIDIA GPU, or leave it out"},
-	{noEffect, "attn_implementation", "XLA chooses how to compute, unless you write flash_attention: true"},
+	{switchedOn, "flash_attn", "leave it out: flash attention is the default where it works, and flash_attention: true requires it"},
+	{noEffect, "attn_implementation", "flash attention is the default where it works; the key flash_attention overrides that"},
 	{different, "num_processes", "write nodes: %s"},
 	{
 		noEffect,

@@ -70,6 +70,13 @@ func Changes(from, to job.Spec) (changes []Change) {
 	})
 }
 
+// KeepsDeviceSettings reports whether a fork with the given changes has its parent's job.DeviceSettings.
+func KeepsDeviceSettings(changes []Change) bool {
+	return !slices.ContainsFunc(changes, func(c Change) bool {
+		return c.Key == "bf16" || c.Key == "flash_attention" || c.Key == "gradient_checkpointing"
+	})
+}
+
 // textIn returns the key's value in the syntax of Recipe.With.
 func (k *key) textIn(s job.Spec) string {
 	v := k.in(&s)

@@ -19,7 +19,7 @@ import (
 
 // IdentityFormat is hashed into every identity. Raise it when the hashed fields, a job's arithmetic or a backend's fingerprint change.
 // Stored jobs then continue with an upgrade (Upgrade).
-const IdentityFormat = 16
+const IdentityFormat = 17
 
 // IsInIdentity reports whether a key of a recipe can change the trained weights.
 func IsInIdentity(name string) bool {
@@ -48,9 +48,8 @@ func hashEncodedJob(s job.Spec, text []byte, format int, base, data [32]byte) [3
 		delete(m, "max_steps")
 	}
 
-	// Rows above this length get blockwise attention, which rounds differently from dense attention. Hashing that
-	// fact keeps a version of Carillon without blockwise attention from joining the job.
-	if s.SequenceLen+s.MaxCompletionLength > job.MaxDenseAttention {
+	// Stored jobs of these formats have hashed whether their rows get blockwise attention.
+	if format <= 16 && s.SequenceLen+s.MaxCompletionLength > 1024 {
 		m["attention"] = "blockwise"
 	}
 
@@ -70,6 +69,10 @@ func Differences(here, there job.Spec) []string {
 		delete(b, "max_steps")
 	}
 
+	// The layout follows from the keys and the data, so it is news only if they are the same.
+	delete(a, "layout")
+	delete(b, "layout")
+
 	all := maps.Clone(a)
 	maps.Copy(all, b)
 
@@ -78,6 +81,11 @@ func Differences(here, there job.Spec) []string {
 		if !reflect.DeepEqual(a[name], b[name]) {
 			diff = append(diff, fmt.Sprintf("%s is %s here and %s there", name, formatValue(a[name]), formatValue(b[name])))
 		}
+	}
+
+	hasLayouts := !here.Layout.IsZero() && !there.Layout.IsZero()
+	if diff == nil && hasLayouts && !reflect.DeepEqual(here.Layout, there.Layout) {
+		diff = append(diff, fmt.Sprintf("the lanes have the sizes %v here and %v there", here.Layout.Sizes, there.Layout.Sizes))
 	}
 	return append(diff, watchDifferences(here, there)...)
 }

@@ -29,7 +29,7 @@ func whole(t *testing.T) job.Spec {
 func TestIdentityStaysTheSame(t *testing.T) {
 	s := whole(t)
 	id := Identity(s, [32]byte{1}, [32]byte{2})
-	const want = "5e771f5a3afec2df6095f13b0528520b0d95ac2676a0d5434cfa028e283d25f5"
+	const want = "44e859a5496f0d8ac4e36d8bdcb561eaff3c3004823d4cbf80fb288a7d911b0f"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"carillon/job"
+	"carillon/job/layout"
 	"carillon/job/tasks"
 )
 
@@ -42,7 +43,7 @@ func batchKeys() []key {
 		},
 		{
 			name:    "length_buckets",
-			doc:     "[chosen](../guides/settings.md#defaults) from the data",
+			doc:     "the length of the longest example",
 			choose:  chooseBuckets,
 			unsaved: true,
 			check:   checkBuckets,
@@ -50,18 +51,15 @@ func batchKeys() []key {
 		},
 		{
 			name:         "padding_free",
-			doc:          "[true where it saves work](../guides/settings.md#lanes-of-equal-length), by the model and the data",
-			choose:       choosePaddingFree,
-			check:        checkPaddingFree,
+			doc:          "false",
+			optional:     true,
 			tasks:        []tasks.Task{tasks.CausalLM},
 			remote:       anyValue,
 			trainingOnly: true,
 		},
 		{
 			name:         "packed_lengths",
-			doc:          "chosen from the data, with `padding_free`",
-			choose:       choosePackedLengths,
-			unsaved:      true,
+			doc:          "[chosen](../guides/settings.md#lanes) from the data",
 			optional:     true,
 			check:        checkPackedLengths,
 			tasks:        []tasks.Task{tasks.CausalLM},
@@ -125,6 +123,9 @@ const (
 	// An embedding model's batch size grows up to maxBatch, as long as an epoch still has minVectorSteps steps.
 	minVectorSteps = 10
 
+	// maxBuckets is the maximum number of length_buckets and of packed_lengths. Each length costs a compilation.
+	maxBuckets = 4
+
 	// laneTokens is the token budget of a lane, which limits its memory. A task that computes no vocabulary logits
 	// needs less memory per token, and gets max(laneTokens, laneValues / hidden size).
 	laneTokens = 512
@@ -176,7 +177,7 @@ func (r *resolver) batchSizeForData() int {
 // largestBatch returns the limit of the default batch size for any amount of data.
 func (r *resolver) largestBatch() int {
 	if r.spec.Method == "full" {
-		return min(maxFullBatch, maxFullLanes*r.examplesThatFit())
+		return min(maxFullBatch, maxFullLanes*r.longestThatFit())
 	}
 	return maxBatch
 }
@@ -190,15 +191,20 @@ func (r *resolver) targetBatchSize() int {
 }
 
 // lanesFor returns the number of lanes for a batch size. It must divide the batch size, and give micro-batches that
-// fit a lane's memory. Of those numbers, it picks the one nearest to usualLanes (or to half that, for a small job).
+// fit a lane's memory. Of those numbers, it picks the one nearest to usualLanes, or to fewer for a small job.
 func (r *resolver) lanesFor(batch int) int {
 	maxPerLane := max(1, r.examplesThatFit())
+	own, shared := r.meanTokens()
 
 	preferred := usualLanes
-	hasLittleWork := batch*r.meanTokens() < usualLanes*minLaneTokens && r.facts.Base.Width <= smallWidth && !r.spec.SamplePacking
-	fitsHalfTheLanes := 2*batch <= usualLanes*maxPerLane
-	if hasLittleWork && fitsHalfTheLanes {
+	isSmall := r.facts.Base.Width <= smallWidth && !r.spec.SamplePacking
+	if isSmall && batch*own < usualLanes*max(minLaneTokens, shared) && 2*batch <= usualLanes*maxPerLane {
 		preferred = usualLanes / 2
+	}
+
+	// Each lane computes the shared beginning again, and that must not be most of its work.
+	if isSmall && batch*own < preferred*shared && 2*batch <= preferred*maxPerLane {
+		preferred /= 2
 	}
 
 	distance := func(lanes int) float64 { return float64(max(lanes, preferred)) / float64(min(lanes, preferred)) }
@@ -217,8 +223,19 @@ func (r *resolver) lanesFor(batch int) int {
 	return best
 }
 
-// examplesThatFit returns how many of the longest examples a lane has memory for. It may be 0.
+// examplesThatFit returns how many examples of the mean length a lane has memory for. It may be 0. Their shared beginning takes memory
+// only once, and every job needs the memory for its longest example.
 func (r *resolver) examplesThatFit() int {
+	if r.facts.Tokens.Mean.Whole == 0 || r.spec.TaskType == tasks.GRPO {
+		return r.longestThatFit()
+	}
+
+	own, _ := r.meanTokens()
+	return max(r.laneBudget(), r.exampleLength()+r.targetLength()) / own
+}
+
+// longestThatFit returns how many of the longest examples a lane has memory for. It may be 0.
+func (r *resolver) longestThatFit() int {
 	task := r.spec.TaskType
 
 	// The answers to one GRPO prompt fill a lane.
@@ -226,33 +243,36 @@ func (r *resolver) examplesThatFit() int {
 		return 1
 	}
 
-	tokens := laneTokens
-	if r.spec.Method == "full" {
-		tokens = fullLaneTokens
-	}
-	if !task.PredictsTokens() {
-		tokens = max(tokens, laneValues/cmp.Or(r.facts.Base.Width, usualWidth))
-	}
-
-	fit := tokens / max(1, r.exampleLength()+r.targetLength())
+	fit := r.laneBudget() / max(1, r.exampleLength()+r.targetLength())
 	if task.Example() == tasks.Pair {
 		return fit / 2
 	}
 	return fit
 }
 
-// meanTokens returns the mean length of an example in tokens, including its padded target.
-func (r *resolver) meanTokens() int {
-	lengths := r.facts.Tokens.Lengths
-	if len(lengths) == 0 {
-		return r.exampleLength() + r.targetLength()
+// laneBudget returns the tokens that a lane may have.
+func (r *resolver) laneBudget() int {
+	tokens := laneTokens
+	if r.spec.Method == "full" {
+		tokens = fullLaneTokens
 	}
+	if !r.spec.TaskType.PredictsTokens() {
+		tokens = max(tokens, laneValues/cmp.Or(r.facts.Base.Width, usualWidth))
+	}
+	return tokens
+}
 
-	sum := 0
-	for _, n := range lengths {
-		sum += n
+// meanTokens returns the tokens that an example adds to a lane, at least 1, and those that it shares with the lane's others.
+func (r *resolver) meanTokens() (own, shared int) {
+	mean := r.facts.Tokens.Mean
+
+	switch {
+	case mean.Whole == 0:
+		return max(1, r.exampleLength()+r.targetLength()), 0
+	case r.mayShare():
+		return max(1, mean.Distinct-mean.Shared), mean.Shared
 	}
-	return sum/len(lengths) + r.targetLength()
+	return mean.Whole, 0
 }
 
 // nearestQuotient returns a / b, rounded, but at least 1.
@@ -376,32 +396,41 @@ func (r *resolver) epochsForData() float64 {
 }
 
 func chooseBuckets(r *resolver) (any, string) {
-	const reason = "the lengths of the data, in tokens"
+	const reason = "the longest example, in tokens"
 
-	if len(r.facts.Tokens.Lengths) == 0 || r.spec.Lanes < 1 || r.spec.MicroBatchSize < 1 {
+	tokens := r.facts.Tokens
+	if len(tokens.Lengths) == 0 {
 		return []int{r.spec.SequenceLen}, reason
 	}
 
-	withoutReplay := r.spec
-	withoutReplay.SequenceLen = r.exampleLength()
-	buckets := chooseLengths(batchLengths(withoutReplay, r.facts.Tokens), withoutReplay.SequenceLen)
-
-	// Long examples from replayed datasets get an extra bucket, so that the other batches are not padded to their
-	// length. If that makes too many buckets, the shortest is dropped.
-	extend := func(length int) {
-		if length > slices.Max(buckets) {
-			dropped := max(0, len(buckets)+1-maxBuckets)
-			buckets = append(buckets[dropped:], length)
-		}
+	longest := r.exampleLength()
+	for _, replayed := range tokens.Replayed {
+		longest = max(longest, r.padded(replayed.Example))
 	}
-	for _, longest := range r.facts.Tokens.Replayed {
-		extend(r.padded(longest.Example))
+	if tokens.ReplaysText {
+		longest = max(longest, r.spec.SequenceLen)
 	}
-	if r.facts.Tokens.ReplaysText {
-		extend(r.spec.SequenceLen)
+	if r.spec.TaskType != tasks.GRPO {
+		return []int{longest}, reason
 	}
 
-	return buckets, reason
+	var prompts []layout.Size
+	for _, n := range tokens.Lengths {
+		prompts = append(prompts, layout.Size{Tokens: r.padded(n)})
+	}
+
+	const saving = 0.1
+
+	var buckets []int
+	for _, size := range chooseSizes(prompts, layout.Size{Tokens: longest}, maxBuckets, saving) {
+		buckets = append(buckets, size.Tokens)
+	}
+	return buckets, "the lengths of the prompts, in tokens"
+}
+
+func checkPackedLengths(r *resolver) string {
+	lengths := r.spec.PackedLengths
+	return when(lengths != nil && !areBuckets(lengths), "%v; expected one to %d lengths from 2, ascending", lengths, maxBuckets)
 }
 
 func checkBuckets(r *resolver) string {

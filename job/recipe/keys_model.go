@@ -50,10 +50,11 @@ func modelKeys() []key {
 		{name: "bf16", role: ShapesModel, doc: "[true where the device supports it](backends.md#on-a-gpu-or-tpu)", remote: anyValue},
 		{
 			name: "flash_attention",
+			doc:  "[true where the GPU and the model support it](backends.md#flash-attention)",
 			role: ShapesModel,
 			check: func(r *resolver) string {
 				forbidsBF16 := r.spec.BF16 != nil && !*r.spec.BF16
-				return when(r.spec.FlashAttention && forbidsBF16,
+				return when(r.spec.NeedsFlashAttention() && forbidsBF16,
 					"true without bf16; set bf16: true and use an NVIDIA GPU, or set flash_attention: false")
 			},
 			remote: anyValue,

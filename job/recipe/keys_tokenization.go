@@ -58,11 +58,7 @@ func tokenizationKeys() []key {
 			remote: anyValue,
 		},
 		{
-			name: "sample_packing",
-			check: func(r *resolver) string {
-				return when(r.spec.SamplePacking && r.spec.Method == "prompt",
-					"true with method prompt; expected false: only the first example of a row would see the prompt")
-			},
+			name:   "sample_packing",
 			tasks:  []tasks.Task{tasks.CausalLM},
 			remote: anyValue,
 		},

@@ -226,6 +226,7 @@ func TestAWrittenValueSurvivesOrIsRefused(t *testing.T) {
 
 		// It also survives the defaults in a checkpoint.
 		_, saved, _ := s.resolveWith()
+		saved.Layout = saved.LanePlan()
 		if resumed, _, err := Resolve(r, Facts{Saved: &saved}); err == nil {
 			checkSurvives(t, resumed, settings)
 		}

@@ -317,7 +317,7 @@ func (k *key) typeSchema(t reflect.Type) schema {
 func TestRowsAreComplete(t *testing.T) {
 	derived := []string{
 		"input", "target_scale", "new_head", "head_bias", "new_tokens", "group_rows", "stop_tokens", "reasoning_tags", "pause_after",
-		"fork", "upgrades",
+		"fork", "upgrades", "layout",
 	}
 
 	structs := map[string]reflect.Type{"": reflect.TypeFor[job.Spec]()}

@@ -249,6 +249,12 @@ func (r *resolver) setDerivedFields() {
 		s.ReasoningTags = saved.ReasoningTags
 		s.Fork = saved.Fork
 		s.Upgrades = saved.Upgrades
+		s.Layout = saved.Layout
+
+		// Before jobs had a layout, false was this key's default, which their specs leave out.
+		if saved.Layout.IsZero() && saved.FlashAttention == nil && !s.NeedsFlashAttention() {
+			s.FlashAttention = nil
+		}
 		return
 	}
 
@@ -276,6 +282,8 @@ func (r *resolver) setDerivedFields() {
 	if parent != nil {
 		s.Input.Unit = parent.Input.Unit
 	}
+
+	s.Layout = r.fitLayout()
 }
 
 // inputFormat returns the description of the model's inputs that is saved for inference. It combines what was inferred

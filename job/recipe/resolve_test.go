@@ -12,12 +12,18 @@ import (
 )
 
 func facts(width, examples int, lengths []int, validation int) Facts {
+	mean := 0
+	for _, n := range lengths {
+		mean += n
+	}
+	mean /= max(1, len(lengths))
+
 	return Facts{
 		Base:  Base{Width: width},
 		Split: Split{Examples: examples + validation, Impossible: validation == 0},
 		Data:  Data{Task: tasks.CausalLM},
 		Tokens: Tokens{
-			Examples: examples, Lengths: lengths,
+			Examples: examples, Lengths: lengths, Mean: MeanSizes{Whole: mean, Distinct: mean},
 			Epoch: Rows{Count: examples, Tokens: 100 * examples}, Validation: Rows{Count: validation, Tokens: 100 * validation},
 		},
 	}
@@ -45,7 +51,7 @@ func TestChoose(t *testing.T) {
 		facts  Facts
 		want   settings
 	}{
-		{"lora", facts(384, 240, mails, 60), settings{1.5e-3, 0.1, 4, 8, 30, []int{32, 40}}},
+		{"lora", facts(384, 240, mails, 60), settings{1.5e-3, 0.1, 4, 8, 30, []int{40}}},
 		{"lora", facts(64, 240, short, 0), settings{3e-3, 0.1, 4, 8, 0, []int{24}}},
 		{"lora", facts(384, 16, short, 0), settings{3e-3, 0.1, 10, 8, 0, []int{24}}},
 		{"lora", book, settings{1.5e-3, 0.1, 3, 8, 0, []int{24}}},
@@ -68,8 +74,8 @@ func TestChoose(t *testing.T) {
 		{"full\ntask_type: dpo", facts(4096, 5000, short, 0), settings{9.4e-7, 0.1, 1, 16, 0, []int{24}}},
 		{"full\nlanes: 2\neval_steps: 0", facts(768, 5000, short, 500), settings{5e-5, 0.1, 3, 16, 0, []int{24}}},
 		{"full\nnum_epochs: 100", facts(768, 80, short, 20), settings{5e-5, 0.1, 100, 8, 50, []int{24}}},
-		{"lora", facts(4096, 60, append(short, 500), 0), settings{1.9e-4, 0.1, 10, 8, 0, []int{24, 512}}},
-		{"lora\nlearning_rate: 1e-5", facts(384, 500, append(short, 25), 0), settings{1e-5, 0.1, 3, 8, 0, []int{24, 32}}},
+		{"lora", facts(4096, 60, append(short, 500), 0), settings{1.9e-4, 0.1, 10, 8, 0, []int{512}}},
+		{"lora\nlearning_rate: 1e-5", facts(384, 500, append(short, 25), 0), settings{1e-5, 0.1, 3, 8, 0, []int{32}}},
 		{"full\nwarmup_steps: 3\nmax_steps: 9\nsequence_len: 64", facts(384, 5000, short, 60), settings{1e-4, 0, 0, 16, 0, []int{24}}},
 	} {
 		for _, machines := range []string{"", "\nnodes: 2\nmax_nodes: 16"} {
@@ -116,9 +122,10 @@ func TestChooseLanes(t *testing.T) {
 		{"few examples", "seq_cls", 384, 100, 26, 140, 4, 2},
 		{"many examples", "seq_cls", 768, 50000, 26, 64, 4, 8},
 		{"long texts keep 8 lanes busy", "seq_cls", 384, 320, 200, 256, 8, 2},
-		{"one long text limits a lane", "seq_cls", 768, 320, 26, 512, 8, 2},
+		{"one long text limits no lane", "seq_cls", 768, 320, 26, 512, 4, 4},
 		{"short chats", "causal_lm", 576, 300, 60, 128, 4, 2},
-		{"long chats", "causal_lm", 576, 300, 60, 512, 8, 1},
+		{"one long chat", "causal_lm", 576, 300, 60, 512, 4, 2},
+		{"long chats", "causal_lm", 576, 300, 400, 512, 8, 1},
 		{"a large model", "causal_lm", 4096, 300, 60, 128, 8, 1},
 	} {
 		f := facts(tt.width, tt.examples, append(slices.Repeat([]int{tt.mean}, 999), tt.longest), 0)
@@ -184,7 +191,7 @@ func TestSettingsSayWhereTheyCameFrom(t *testing.T) {
 		{settings, "lora.r", "3 init_from false "},
 		{settings, "adam_beta1", "0.9 default false as in transformers"},
 		{settings, "num_epochs", "4 default true for enough steps"},
-		{settings, "length_buckets", "[24] default true the lengths of the data, in tokens"},
+		{settings, "length_buckets", "[24] default true the longest example, in tokens"},
 		{onResuming, "num_epochs", "4 checkpoint false "},
 	} {
 		s := tt.settings[slices.IndexFunc(tt.settings, func(s Setting) bool { return s.Key == tt.key })]
@@ -242,25 +249,12 @@ func TestDefaultsOfTasks(t *testing.T) {
 	}
 }
 
-// A lane is as long as its longest example, so a length for the average example would hardly be used.
-func TestLengthsSuitTheMicroBatches(t *testing.T) {
-	lengths := slices.Concat(slices.Repeat([]int{8}, 300), slices.Repeat([]int{16}, 100))
-	for keys, want := range map[string][]int{"lanes: 8": {8, 16}, "lanes: 1\nmicro_batch_size: 32": {16}} {
-		if got := resolved(t, recipeOf(t, small+keys), facts(384, 400, lengths, 0)).LengthBuckets; !slices.Equal(got, want) {
-			t.Errorf("%q: %v, want %v", keys, got, want)
-		}
-	}
-}
-
 func TestPaddedLengthsComeFromOneList(t *testing.T) {
 	list := []int{8, 16, 24, 32, 40, 48, 56, 64, 80, 96, 112, 128, 160, 192, 224, 256, 320, 384, 448, 512, 640}
 	for n := range 641 {
 		if i, _ := slices.BinarySearch(list, n); job.PaddedLength(n) != list[i] {
 			t.Errorf("%d tokens are padded to %d, want %d", n, job.PaddedLength(n), list[i])
 		}
-	}
-	if got := chooseLengths([]int{7, 490}, 492); !slices.Equal(got, []int{8, 492}) {
-		t.Errorf("lengths %v for a model that has room for 492 tokens", got)
 	}
 }
 

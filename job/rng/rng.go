@@ -37,7 +37,7 @@ const (
 
 	ForSweep       Purpose = 18 // the settings that a sweep tries (hash of the recipe key, round)
 	ForLimit       Purpose = 21 // the records that a dataset's limit keeps, with seed 0
-	ForBuckets     Purpose = 22 // the sample of batches from which length_buckets are chosen, with seed 0
+	ForBuckets     Purpose = 22 // the sample of the data that the lanes are fitted to, with seed 0
 	ForCompletions Purpose = 23 // the tokens of an answer that a lane samples (position, index of the answer)
 	ForForks       Purpose = 24 // the seed of the order of examples in a fork with other data (the fork's step)
 )

@@ -49,6 +49,16 @@ func Kernels(outputs []*Node) []Kernel {
 	return l.kernels
 }
 
+// WithLessAttention returns the kernels, changed so that flash attention computes only a share of its scores.
+func WithLessAttention(kernels []Kernel, share float64) []Kernel {
+	for i, k := range kernels {
+		if k.Attention || k.AttentionGradient {
+			kernels[i].FLOPs *= share
+		}
+	}
+	return kernels
+}
+
 // kernelList divides a graph into kernels, roughly as XLA does for a GPU. The graph's outputs, the results of
 // reductions, and the operands and results of matmuls are stored in memory. Elementwise operations are fused
 // into their readers.

@@ -84,8 +84,7 @@ func (d *device) SelfTest() error {
 
 // runTestBatch returns the result of the shortest test batch.
 func (d *device) runTestBatch() ([]byte, error) {
-	b := d.set.testBatch
-	return d.session.SelfTest(b.Rows, slices.Min(b.Lengths), b.TargetLen, b.Seed)
+	return d.session.SelfTest(d.session.Shapes()[0], d.set.seed)
 }
 
 func (d *device) Start(b *shard.Batch, dropout rng.Key, yield func() error) (_ engine.Pass, err error) {

@@ -33,10 +33,10 @@ type Set struct {
 	Model engine.Model
 
 	devices     []*device
-	objective   *groups.Objective // nil unless the loss compares several rows of an example
-	activations int64             // bytes of activations per lane; left at 0 if lanes never overlap in time
-	stateBytes  atomic.Int64      // what the optimizer state takes on each device now
-	testBatch   TestBatch
+	objective   *groups.Objective   // nil unless the loss compares several rows of an example
+	activations int64               // bytes of activations per lane; left at 0 if lanes never overlap in time
+	stateBytes  atomic.Int64        // what the optimizer state takes on each device now
+	seed        uint64              // that of the test batches
 	lanes       int                 // those of the job
 	stateLayout *devicestate.Layout // nil unless the devices can keep the optimizer state
 	freeMemory  func()              // returns the garbage from loading the model to the OS; only its first call acts
@@ -45,7 +45,7 @@ type Set struct {
 // NewSet returns a set with one device for each session. The sessions must share one copy of the parameters on the
 // host, as those made by Model.NewSessionBeside do.
 func NewSet(sessions []*model.Session, o Options) (*Set, error) {
-	s := &Set{lanes: o.Settings.Lanes, freeMemory: sync.OnceFunc(debug.FreeOSMemory)}
+	s := &Set{lanes: o.Settings.Lanes, seed: o.Settings.Seed, freeMemory: sync.OnceFunc(debug.FreeOSMemory)}
 	first := sessions[0]
 	task := o.Settings.TaskType
 
@@ -72,6 +72,10 @@ func NewSet(sessions []*model.Session, o Options) (*Set, error) {
 			Settings: o.Settings,
 			Graders:  grader.Set{Graders: o.Settings.Graders, AllowPrograms: o.AllowPrograms},
 		}
+	}
+	if task.Groups().Reference {
+		s.objective.References = &groups.References{}
+		s.Model.Memo = s.objective.References
 	}
 	if task == tasks.GRPO {
 		// The graders read the sampled answers as text.
@@ -121,27 +125,17 @@ func (s *Set) runAheadRule(memory model.Memory, deviceMemory int64, o Options) f
 	}
 }
 
-// TestBatch describes the random batches that show whether a device computes the expected bits.
-type TestBatch struct {
-	Rows      int
-	Lengths   []int
-	TargetLen int // the length of the target sequences, for an encoder-decoder model
-	Seed      uint64
-}
-
 // Fingerprint tests all devices, removes the faulty ones from the pool, and returns the fingerprint of the others. It
 // also records the results that their later self-tests must reproduce.
 //
 // A device is faulty if a test batch fails on it, if it quantizes differently from the host's quantizer q, or if it
 // has the wrong fingerprint. The right one is jobFingerprint if any device has it, and otherwise the most common one.
-func (s *Set) Fingerprint(b TestBatch, q allreduce.Quantizer, jobFingerprint string) ([32]byte, error) {
-	s.testBatch = b
-
+func (s *Set) Fingerprint(q allreduce.Quantizer, jobFingerprint string) ([32]byte, error) {
 	var sessions []*model.Session
 	for _, d := range s.devices {
 		sessions = append(sessions, d.session)
 	}
-	sums, errs := model.Fingerprints(sessions, b.Rows, b.Lengths, b.TargetLen, b.Seed, s.devices[0].Concurrency())
+	sums, errs := model.Fingerprints(sessions, sessions[0].Shapes(), s.seed, s.devices[0].Concurrency())
 
 	for i, d := range s.devices {
 		if errs[i] == nil {

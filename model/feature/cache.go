@@ -103,7 +103,7 @@ func (c Cache) Encode(ctx context.Context, examples []shard.Example) (*Encoded, 
 // encoderDir returns the directory with the cached vectors of c.Encoder.
 func (c Cache) encoderDir() string {
 	e := c.Encoder
-	key := sha256.Sum256(fmt.Appendf(nil, "carillon features 5\nbase %s\npooling %s\nbackend %s\nflags %s\nbits %d\nwidth %d\n",
+	key := sha256.Sum256(fmt.Appendf(nil, "carillon features 6\nbase %s\npooling %s\nbackend %s\nflags %s\nbits %d\nwidth %d\n",
 		e.BaseHash, e.Pooling, e.Backend, backend.UserFlags(), e.BaseBits, e.Width))
 	return filepath.Join(c.Dir, fmt.Sprintf("%x", key[:16]))
 }

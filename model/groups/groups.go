@@ -1,8 +1,8 @@
 // Package groups computes one lane (micro-batch) of a task whose loss compares several rows, such as the chosen
 // and the rejected answer in DPO. The rows of one example form a group; see tasks.Groups.
 //
-// A lane reads its rows from the tokenized dataset or, for GRPO, samples and grades them. It sorts the rows by
-// length, divides them into batches, and runs the forward pass of each batch to get the outputs y. The task's
+// A lane reads its rows from the tokenized dataset or, for GRPO, samples and grades them. It runs the forward
+// pass of these rows to get the outputs y. The task's
 // objectives.GroupLoss then computes w = d loss / d y on the host. This package calls w the weights, because the
 // backward pass differentiates the weighted sum w·y, which by the chain rule has the same gradient as the loss. With
 // in-batch negatives the loss needs the outputs of all lanes, so the caller gathers them between the two passes.
@@ -12,6 +12,7 @@
 package groups
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 
@@ -33,6 +34,9 @@ type Objective struct {
 	// Tokenizer and Graders are needed only if the task samples answers.
 	Tokenizer *tokenizer.Tokenizer
 	Graders   grader.Set
+
+	// References caches the outputs of the loss's reference model. It may be nil.
+	References *References
 }
 
 // Lane holds the state of a lane between its forward and its backward pass.
@@ -40,10 +44,10 @@ type Lane struct {
 	session  *model.Session
 	dropout  rng.Key
 	groups   []objectives.Group
-	rows     []*objectives.Row // the rows that are run through the model, in their order in batches
-	batches  []shard.Batch
+	rows     []*objectives.Row // the rows that are run through the model
+	batch    shard.Batch       // has those rows
 	counters allreduce.Counters
-	backward *model.Backward // nil if there are no batches, and after Free
+	backward *model.Backward // nil if there are no rows, and after Free
 	weighted bool            // whether backward has been given d loss / d y
 }
 
@@ -60,18 +64,17 @@ func (o Objective) Forward(s *model.Session, b *shard.Batch, dropout rng.Key, yi
 		}
 	}
 
-	l.layOut(o.Settings)
+	l.layOut(o.Settings.TaskType)
 
-	var outputs [][]float32
 	if task.Reference {
-		if outputs, err = s.ReferenceOutputs(l.batches, yield); err != nil {
+		if err := o.References.fill(s, b, l.groups, yield); err != nil {
 			return nil, err
 		}
-		l.eachRow(outputs, func(r *objectives.Row, y []float32) { r.Reference = convert[float64](y) })
 	}
 
-	if len(l.batches) > 0 {
-		if l.backward, outputs, err = s.StartRows(l.batches, dropout, yield); err != nil {
+	if l.rows != nil {
+		var outputs []float32
+		if l.backward, outputs, err = s.StartRows(l.batch, dropout, yield); err != nil {
 			return nil, err
 		}
 		l.eachRow(outputs, func(r *objectives.Row, y []float32) { r.Outputs = convert[float64](y) })
@@ -164,11 +167,11 @@ func (o Objective) Sample(s *model.Session, b *shard.Batch, evaluation bool, yie
 	return groups, err
 }
 
-// layOut divides the rows into batches, the longest rows first. It skips a group of sampled answers whose rewards
+// layOut puts the rows into a batch. It skips a group of sampled answers whose rewards
 // are all equal, because its gradient is zero.
-func (l *Lane) layOut(settings model.Settings) {
+func (l *Lane) layOut(task tasks.Task) {
 	for _, g := range l.groups {
-		if settings.TaskType.Example() != tasks.Prompt || g.HasSignal() {
+		if task.Example() != tasks.Prompt || g.HasSignal() {
 			l.rows = append(l.rows, rowsOf(g)...)
 		}
 	}
@@ -180,25 +183,19 @@ func (l *Lane) layOut(settings model.Settings) {
 		l.rows = rowsOf(l.groups[0])
 	}
 
-	slices.SortStableFunc(l.rows, func(a, b *objectives.Row) int { return len(b.Tokens) - len(a.Tokens) })
-	passes := settings.Passes()
-	for chunk := range slices.Chunk(l.rows, passes.Rows) {
-		var rows []shard.Row
-		for _, r := range chunk {
-			rows = append(rows, r.Row)
-		}
-		l.batches = append(l.batches, shard.PadRows(settings.TaskType, rows, passes.Rows, passes.Lengths))
+	var rows []shard.Row
+	for _, r := range l.rows {
+		rows = append(rows, r.Row)
 	}
+	l.batch = shard.PadRows(task, rows)
 }
 
-// eachRow calls the function use for each row, with the part of values that belongs to the row. values holds one
-// flattened [rows, width] matrix for each batch. For a task that generates text, the part covers only the answer.
-func (l *Lane) eachRow(values [][]float32, use func(r *objectives.Row, values []float32)) {
+// eachRow calls the function use for each row, with the part of values that belongs to the row. values is a flattened
+// [rows, width] matrix. For a task that generates text, the part covers only the answer.
+func (l *Lane) eachRow(values []float32, use func(r *objectives.Row, values []float32)) {
 	for i, r := range l.rows {
-		batchSize := l.batches[0].Rows
-		batch := values[i/batchSize]
-		width := len(batch) / batchSize
-		rowValues := batch[i%batchSize*width:][:width]
+		width := len(values) / len(l.rows)
+		rowValues := values[i*width:][:width]
 
 		if l.session.Task().Generates() {
 			// Each token of the answer is predicted at the position before it.
@@ -269,24 +266,18 @@ func (l *Lane) SetWeights(weights []float32) {
 // activations, Backward first repeats the forward pass, which gives bit-identical results. This is gradient caching
 // (Gao et al., 2021, https://arxiv.org/abs/2101.06983).
 func (l *Lane) Backward() (_ *model.Backward, err error) {
-	if l.weighted || len(l.batches) == 0 {
+	if l.weighted || l.rows == nil {
 		return l.backward, nil
 	}
 
 	if l.backward == nil {
-		if l.backward, _, err = l.session.StartRows(l.batches, l.dropout, nil); err != nil {
+		if l.backward, _, err = l.session.StartRows(l.batch, l.dropout, nil); err != nil {
 			return nil, err
 		}
 	}
 
-	var weights [][]float32
-	for _, b := range l.batches {
-		width := l.session.Outputs()
-		if width == 0 {
-			width = b.Len // The outputs are the log-probabilities of the tokens.
-		}
-		weights = append(weights, make([]float32, b.Rows*width))
-	}
+	// A language model's outputs are the log-probabilities of the tokens.
+	weights := make([]float32, l.batch.Rows*cmp.Or(l.session.Outputs(), l.batch.Len))
 	l.eachRow(weights, func(r *objectives.Row, w []float32) { copy(w, convert[float32](r.Gradient)) })
 
 	l.weighted = true

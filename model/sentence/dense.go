@@ -104,19 +104,19 @@ func (m Modules) Width(transformer int) int {
 	return m.Dense[len(m.Dense)-1].Out
 }
 
-// Apply pools the hidden states x [B, T, d] and runs the Dense layers. It returns the embeddings [B, Width], without
+// Apply pools the hidden states x [B, T, d] and runs the Dense layers. It returns the embeddings [B·E, Width] of the texts, without
 // normalizing them. LoadDense must have been called.
-//
-// If s.Packed is set, each row holds a pair of texts. Apply then embeds the two texts separately, and returns the
-// features that a classifier of pairs takes, [B, PairWidth(Width)].
 func (m Modules) Apply(p nn.Params, x *Node, s nn.Sequence) *Node {
-	if !s.Packed {
-		return m.project(p, nn.Poolings[m.Pooling](x, s.Mask))
-	}
+	return m.project(p, nn.Poolings[m.Pooling](x, s))
+}
 
-	u := m.project(p, nn.PoolSegment(m.Pooling, x, s, 1))
-	v := m.project(p, nn.PoolSegment(m.Pooling, x, s, 2))
-	return pairFeatures(u, v)
+// ApplyToPairs is Apply for texts that form pairs. It returns the features that a classifier of pairs takes, [B·E/2, PairWidth(Width)].
+func (m Modules) ApplyToPairs(p nn.Params, x *Node, s nn.Sequence) *Node {
+	vectors := m.Apply(p, x, s)
+	width := vectors.Shape().Dim(1)
+
+	pair := nn.SplitLast(Reshape(vectors, -1, 2*width), width, width)
+	return pairFeatures(pair[0], pair[1])
 }
 
 // project runs the Dense layers on pooled vectors x [B, d].

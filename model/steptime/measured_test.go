@@ -33,7 +33,7 @@ func TestAMeasuredKernelTakesItsMeasuredTime(t *testing.T) {
 func TestFlashAttentionHasTheRatesOfCuDNNsBenchmarks(t *testing.T) {
 	settings := model.SettingsOf(specOf(t, setting{lanes: 1}, `"head_dim": 64`))
 	settings.BF16 = new(true)
-	settings.FlashAttention = true
+	settings.FlashAttention = new(true)
 	kernels, err := model.Kernels(backend.CUDA, settings)
 	check(t, err)
 

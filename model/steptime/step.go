@@ -16,8 +16,8 @@ import (
 
 // Job is what the time of a step depends on, besides the machines.
 type Job struct {
-	Steps     [][]int           // a sample of the job's steps, each with the padded length of every lane
-	Costs     map[int]cost.Lane // the cost of a lane, for each of those lengths
+	Steps     [][]int     // a sample of the job's steps, each with the number of every lane's shape
+	Costs     []cost.Lane // the cost of a lane, for each of those shapes
 	Quantizer allreduce.Quantizer
 	Algorithm allreduce.Algorithm
 
@@ -41,12 +41,12 @@ func NewJob(kind string, settings model.Settings, memory model.Memory, deviceMem
 		return j, err
 	}
 
-	j.Costs, err = model.LaneCosts(kind, settings)
+	j.Costs, err = model.LaneCosts(kind, settings, nil)
 	return j.withLongestRows(settings.Lanes), err
 }
 
 func (j Job) withLongestRows(lanes int) Job {
-	j.Steps = [][]int{slices.Repeat([]int{slices.Max(j.Settings.Passes().Lengths)}, lanes)}
+	j.Steps = [][]int{slices.Repeat([]int{len(j.Costs) - 1}, lanes)}
 	return j
 }
 
@@ -120,18 +120,18 @@ func Of(j Job, m Machines) Step {
 func ceilDiv(a, b int) int { return (a + b - 1) / b }
 
 func (r rates) meanStep(j Job) (mean Step) {
-	byLength := map[int]lane{}
-	for length, c := range j.Costs {
-		byLength[length] = r.lane(c)
+	var byShape []lane
+	for _, c := range j.Costs {
+		byShape = append(byShape, r.lane(c))
 	}
 
 	weight := 1 / float64(len(j.Steps))
 	var computing float64 // the seconds for which all devices together compute in a step
 
-	for _, lengths := range j.Steps {
+	for _, shapes := range j.Steps {
 		var lanes []lane
-		for _, length := range lengths {
-			lanes = append(lanes, byLength[length])
+		for _, shape := range shapes {
+			lanes = append(lanes, byShape[shape])
 		}
 
 		var slowest Step

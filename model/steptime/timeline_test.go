@@ -23,6 +23,7 @@ import (
 	"carillon/internal/testtool"
 	"carillon/internal/timeline"
 	"carillon/job"
+	"carillon/job/layout"
 	"carillon/job/recipe"
 	"carillon/job/rng"
 	"carillon/job/tasks"
@@ -289,7 +290,7 @@ func quantizerOf(t *testing.T, spec job.Spec) allreduce.Quantizer {
 }
 
 func estimateSecondStep(t *testing.T, spec job.Spec, s setting) Step {
-	costs, err := model.LaneCosts(backend.FakeGPU, model.SettingsOf(spec))
+	costs, err := model.LaneCosts(backend.FakeGPU, model.SettingsOf(spec), nil)
 	check(t, err)
 	memory, err := model.MemoryOn(backend.FakeGPU, model.SettingsOf(spec))
 	check(t, err)
@@ -299,15 +300,15 @@ func estimateSecondStep(t *testing.T, spec job.Spec, s setting) Step {
 	for lane := range spec.Lanes {
 		var b shard.Batch
 		data.Batch(&b, shard.Sampler(spec.SamplerConfig()), 1, lane)
-		lengths = append(lengths, b.Len)
+		lengths = append(lengths, spec.LanePlan().ShapeFor(layout.Load{Size: layout.Size{Tokens: b.Size()}}))
 	}
 	if s.unequal && slices.Min(lengths) == slices.Max(lengths) {
-		t.Fatalf("the lanes have the lengths %v", lengths)
+		t.Fatalf("the lanes have the shapes %v", lengths)
 	}
 
 	// The fake GPU has no data sheet. Its FLOP/s follow from its time for a lane with the longest rows.
 	var programs, flops float64
-	for _, b := range costs[16].Buckets {
+	for _, b := range costs[len(costs)-1].Buckets {
 		programs += float64(b.Forward.Programs + b.Backward.Programs)
 		for _, k := range slices.Concat(b.Forward.Kernels, b.Backward.Kernels) {
 			flops += k.FLOPs
@@ -487,7 +488,7 @@ func newNode(t *testing.T, process *nettest.Process, host *backend.Backend, spec
 	memory := func() (model.Memory, error) { return model.MemoryOn(backend.FakeGPU, settings) }
 	set, err := devices.NewSet(sessions, devices.Options{Settings: settings, Memory: memory, Log: log})
 	check(t, err)
-	_, err = set.Fingerprint(devices.TestBatch{Rows: spec.MicroBatchSize, Lengths: spec.LengthBuckets}, quantizerOf(t, spec), "")
+	_, err = set.Fingerprint(quantizerOf(t, spec), "")
 	check(t, err)
 
 	var sharding train.Sharding

@@ -12,6 +12,7 @@ import (
 
 	"carillon/backend"
 	"carillon/job"
+	"carillon/model"
 	"carillon/model/steptime"
 	"carillon/plan"
 	"carillon/plan/memory"
@@ -43,7 +44,7 @@ func warningsOn(p *plan.Plan, planned memory.Plan, c backend.Choice, m steptime.
 }
 
 func (j setup) warnings() []string {
-	all := []string{j.offloadingWarning(), j.kernelAdvice()}
+	all := []string{j.offloadingWarning(), j.kernelAdvice(), j.attentionNote()}
 	if j.costs != nil {
 		all = append(all, j.failureWarning(), j.idleWarning(), j.scalingWarning())
 	}
@@ -67,9 +68,10 @@ var (
 		key: "flash_attention",
 		applies: func(j setup) bool {
 			m := j.memoryPlan
-			return j.backend.HasBF16() && m.DeviceSettings().BF16 && !m.FlashAttention && m.Base.CouldFlash && m.Kind != backend.TPU
+			isTurnedOff := m.FlashAttention != nil && !*m.FlashAttention
+			return isTurnedOff && j.backend.HasBF16() && m.DeviceSettings().BF16 && m.Base.FlashObstacle == "" && m.Kind != backend.TPU
 		},
-		enable: func(m *memory.Plan) { m.FlashAttention = true },
+		enable: func(m *memory.Plan) { m.FlashAttention = new(true) },
 	}
 	gradientCheckpointing = setting{
 		key:     "gradient_checkpointing",
@@ -211,6 +213,16 @@ func (j setup) kernelAdvice() string {
 			"Flash attention has never run on a real GPU, so each node would test it before training"
 	}
 	return ""
+}
+
+// attentionNote says why a decoder lacks the flash attention that its GPU has.
+func (j setup) attentionNote() string {
+	p := j.plan
+	isWanted := j.backend.Kind != backend.TPU && j.backend.HasBF16() && p.Spec.WantsFlashAttention(p.DeviceSettings)
+	if !isWanted || !model.Traits(p.Spec.BaseModel).Causal || p.Base.FlashObstacle == "" {
+		return ""
+	}
+	return "the job has no flash attention, because " + p.Base.FlashObstacle
 }
 
 // betterMachines holds the advice for each resource that can be the bottleneck of a step.

@@ -38,10 +38,14 @@ type workload struct {
 	record       string // a format with a text and a class
 	records      int
 	median       float64
+
+	// text, if it is set, returns the lengths of a record's shared prompt and of its own text instead.
+	text func(uniform float64) (shared, own int)
 }
 
 const (
 	chatRecord  = `{"prompt": "Write %[2]d.", "completion": %[1]q}`
+	turnRecord  = `{"prompt": %q, "completion": %q}`
 	classRecord = `{"text": %q, "label": "class %d"}`
 )
 
@@ -61,18 +65,34 @@ var (
 		config: `{"model_type": "llama", "vocab_size": 128256, "hidden_size": 8192, "intermediate_size": 28672, "num_hidden_layers": 80,
 		"num_attention_heads": 64, "num_key_value_heads": 8, "max_position_embeddings": 8192, "tie_word_embeddings": false,
 		"torch_dtype": "bfloat16"}`}
+
+	llamaLong = workload{name: "chats of 500 to 8,000 tokens", config: llama8B.config, record: turnRecord, records: 4500,
+		text: func(u float64) (int, int) { return 0, int(500 * math.Pow(16, u)) }}
+	llamaShared = workload{name: "300 tokens after a shared 1,500", config: llama8B.config, record: turnRecord, records: 4500,
+		text: func(u float64) (int, int) { return 1500, 150 + int(300*u) }}
 )
 
 func (w workload) plan(t *testing.T, set ...string) *plan.Plan {
 	random := rand.New(rand.NewPCG(1, 2))
 
 	var records []byte
-	for i := range w.records {
-		text := make([]byte, int(w.median*math.Exp(0.6*random.NormFloat64())))
+	letters := func(n int) []byte {
+		text := make([]byte, n)
 		for k := range text {
 			text[k] = "abcdefgh "[random.IntN(9)]
 		}
-		records = fmt.Appendf(records, w.record+"\n", text, i%2)
+		return text
+	}
+
+	for i := range w.records {
+		if w.text == nil {
+			records = fmt.Appendf(records, w.record+"\n", letters(int(w.median*math.Exp(0.6*random.NormFloat64()))), i%2)
+			continue
+		}
+
+		// Half of a record's own tokens have a loss.
+		shared, own := w.text(random.Float64())
+		records = fmt.Appendf(records, w.record+"\n", strings.Repeat("s", shared)+string(letters(own/2)), letters(own/2))
 	}
 
 	dir := t.TempDir()
@@ -132,6 +152,37 @@ func TestTheTableOfDefaultJobs(t *testing.T) {
 	checkTable(t, defaultJobsPage, defaultJobsHead, table)
 }
 
+const longChatsHead = `| Data | Method | GPUs | Settings | Host memory | GPU memory | Copied per step | Step | Busy | Tokens/s |
+|---|---|---|---|---|---|---|---|---|---|
+`
+
+func TestTheTableOfLongChats(t *testing.T) {
+	if !*update {
+		testtool.Long(t)
+	}
+
+	one := machinesOf(t, 1, "H100", 12)
+	eight := machinesOf(t, 1, "8xH100", 96)
+
+	table := longChatsHead
+	for _, j := range []struct {
+		workload
+		method, set string
+		machines    []steptime.Machines
+	}{
+		{llamaLong, "lora", "sequence_len=8192", []steptime.Machines{one, eight}},
+		{llamaLong, "full", "sequence_len=8192", []steptime.Machines{eight}},
+		{llamaShared, "lora", "batch_size=32", []steptime.Machines{one}},
+	} {
+		p := j.plan(t, "method="+j.method, j.set)
+		for _, m := range j.machines {
+			table += fmt.Sprintf("| %s | %s | %s |\n", j.name, j.method, strings.Join(cellsOf(t, p, m), " | "))
+		}
+	}
+
+	checkTable(t, defaultJobsPage, longChatsHead, table)
+}
+
 const largeJobsHead = `| Job | Machines | Host memory | GPU memory | Sent per step | Step | Busy | Checkpoint | Time to save |
 |---|---|---|---|---|---|---|---|---|
 `
@@ -156,7 +207,9 @@ func TestTheTableOfLargeJobs(t *testing.T) {
 	table := largeJobsHead
 	for _, j := range jobs {
 		j.machines.Link = 25e9
-		p := j.plan(t, "method="+j.method, fmt.Sprint("batch_size=", j.rows), "length_buckets=2048", "padding_free=false")
+		j.record = turnRecord
+		j.text = func(float64) (int, int) { return 0, 2046 }
+		p := j.plan(t, "method="+j.method, fmt.Sprint("batch_size=", j.rows), "sequence_len=2048")
 		e := estimate(t, p, j.machines)
 
 		cells := []string{
@@ -204,9 +257,6 @@ func cellsOf(t *testing.T, p *plan.Plan, m steptime.Machines) []string {
 
 	s := j.memoryPlan
 	settings := fmt.Sprintf("%d x %d, rate %g, %g epochs, %v", s.Lanes, s.MicroBatchSize, s.LearningRate, s.NumEpochs, s.DeviceSettings())
-	if s.PaddingFree {
-		settings += ", padding-free"
-	}
 
 	step := j.step()
 	node := j.memoryIn(step).Node
@@ -358,7 +408,7 @@ func TestAJobThatFitsOnlyWithAllMachinesGetsAWarning(t *testing.T) {
 	testtool.Long(t)
 	m := machinesOf(t, 2, "8xH100", 96)
 
-	p := llama8B.plan(t, "method=full", "batch_size=768", "length_buckets=2048", "padding_free=false")
+	p := llama8B.plan(t, "method=full", "batch_size=768", "sequence_len=2048")
 	e := estimate(t, p, m)
 	checkWarns(t, e.Warnings, "if 1 node fails, the job no longer fits into the devices")
 	if table := e.Memory.Table(); !strings.Contains(table, "activations of 48 x 2048 tokens") {

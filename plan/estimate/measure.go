@@ -8,6 +8,7 @@ import (
 
 	"carillon/backend"
 	"carillon/job"
+	"carillon/job/layout"
 	"carillon/job/rng"
 	"carillon/methods"
 	"carillon/model"
@@ -33,6 +34,7 @@ type Lane struct {
 // (reinit_weights). A recipe cannot ask for that, because it allows random weights only with method full.
 func MeasureLoRALane(devices []*backend.Backend, spec job.Spec) (l Lane, err error) {
 	settings := model.SettingsOf(spec)
+	settings.Layout = layout.Plan{} // The lane has micro_batch_size of the longest examples, which share nothing.
 	settings.Method = "lora"
 	settings.LoRA = &job.LoRA{R: 8, LoraAlpha: 8, TargetModules: []string{methods.AllLinear}}
 

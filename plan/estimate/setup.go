@@ -4,15 +4,16 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"carillon/allreduce"
 	"carillon/backend"
+	"carillon/job/layout"
 	"carillon/model"
 	"carillon/model/cost"
 	"carillon/model/steptime"
 	"carillon/plan"
 	"carillon/plan/memory"
-	"carillon/shard"
 )
 
 // setup combines a job with the machines that it would run on.
@@ -20,8 +21,9 @@ type setup struct {
 	steptime.Machines
 	backend    backend.Choice
 	plan       *plan.Plan
-	memoryPlan memory.Plan       // has the settings, which may differ from the plan's
-	costs      map[int]cost.Lane // nil if only the memory can be predicted
+	memoryPlan memory.Plan   // has the settings, which may differ from the plan's
+	costs      []cost.Lane   // nil if only the memory can be predicted
+	loads      []layout.Load // the work of a sample of the lanes, with costs
 }
 
 func newSetup(p *plan.Plan, m steptime.Machines) (setup, error) {
@@ -40,6 +42,7 @@ func newSetup(p *plan.Plan, m steptime.Machines) (setup, error) {
 		Device:        m.Device.Name,
 		Memory:        int64(backend.UsableMemory(m.Device.Memory)),
 		NominalMemory: int64(m.Device.Memory),
+		FlashPassed:   m.Device.Kind == backend.CUDA,
 	}
 	planned, err := memoryPlanOn(p, m, c)
 	if err != nil {
@@ -68,7 +71,7 @@ func checkHasStepTime(p *plan.Plan) error {
 	case p.Spec.TaskType.HasGroups():
 		return fmt.Errorf("task_type %s runs a varying number of passes in a lane, and is not estimated; "+
 			"a dry run of training shows its memory", p.Spec.TaskType)
-	case !p.HasData():
+	case !p.HasLanes():
 		return errors.New("a job that continues a checkpoint is not estimated; expected the plan of a new job")
 	}
 	return nil
@@ -76,37 +79,67 @@ func checkHasStepTime(p *plan.Plan) error {
 
 // withCosts adds the costs of the lanes, if the device is known and the job's steps can be estimated.
 func (j setup) withCosts() (_ setup, err error) {
-	if j.Device.Name != "" && checkHasStepTime(j.plan) == nil {
-		j.costs, err = model.LaneCosts(j.memoryPlan.Kind, j.memoryPlan.Settings)
+	if j.Device.Name == "" || checkHasStepTime(j.plan) != nil {
+		return j, nil
 	}
+
+	j.loads = j.plan.SimulateLanes(j.plan.Spec)
+	j.costs, err = model.LaneCosts(j.memoryPlan.Kind, j.memoryPlan.Settings, j.meanLoads())
 	return j, err
 }
 
-// sampledLanes is about how many lanes an estimate draws.
-const sampledLanes = 1024
-
-// sampler returns the job's sampler, and the number of steps that an estimate draws from it.
-func (j setup) sampler() (_ shard.Sampler, steps uint64) {
-	sampler := shard.Sampler(j.plan.Spec.SamplerConfig())
-	sampler.Lanes = j.memoryPlan.Lanes
-	sampler.Epochs = 0 // The data never runs out, so no lane is empty.
-
-	return sampler, uint64(max(1, sampledLanes/sampler.Lanes))
+// shapeFor returns the number of a lane's shape. The rare lane that takes several passes counts as one of the largest.
+func shapeFor(p layout.Plan, load layout.Load) int {
+	if i := p.ShapeFor(load); i >= 0 {
+		return i
+	}
+	return len(p.Sizes) - 1
 }
 
-// sample returns the padded length of each lane in the job's first steps.
+// meanLoads returns the mean labels and attention of the lanes of each shape that has any.
+func (j setup) meanLoads() map[int]layout.Load {
+	byShape := map[int][]layout.Load{}
+	for _, load := range j.loads {
+		i := shapeFor(j.memoryPlan.LanePlan(), load)
+		byShape[i] = append(byShape[i], load)
+	}
+
+	means := map[int]layout.Load{}
+	for i, loads := range byShape {
+		var sum layout.Load
+		for _, load := range loads {
+			sum.Labels += load.Labels
+			sum.Pairs += load.Pairs
+		}
+		means[i] = layout.Load{Labels: sum.Labels / len(loads), Pairs: sum.Pairs / len(loads)}
+	}
+	return means
+}
+
+// sample returns the shape of each lane in some steps, the largest first.
 func (j setup) sample() (steps [][]int) {
-	sampler, count := j.sampler()
-	for step := range count {
-		steps = append(steps, j.plan.Index().LaneLengths(sampler, step))
+	lanes := j.memoryPlan.Lanes
+	plan := j.memoryPlan.LanePlan()
+
+	for step := range max(1, len(j.loads)/lanes) {
+		shapes := make([]int, lanes)
+		for lane := range shapes {
+			shapes[lane] = shapeFor(plan, j.loads[(step*lanes+lane)%len(j.loads)])
+		}
+
+		slices.SortFunc(shapes, func(a, b int) int { return b - a })
+		steps = append(steps, shapes)
 	}
 	return steps
 }
 
-// tokens returns the mean number of input and target tokens in a step, without padding.
+// tokens returns the mean number of the examples' input and target tokens in a step. A shared token counts for each example.
 func (j setup) tokens() float64 {
-	sampler, steps := j.sampler()
-	return float64(j.plan.Index().CountPadding(sampler, steps).Text) / float64(sampler.CountedSteps(steps))
+	sum := 0
+	for _, load := range j.loads {
+		sum += load.Whole
+	}
+	return float64(sum) * float64(j.memoryPlan.Lanes) / float64(len(j.loads))
 }
 
 func (j setup) step() steptime.Step {

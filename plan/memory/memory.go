@@ -5,7 +5,6 @@ package memory
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/dustin/go-humanize/english"
 
@@ -83,7 +82,6 @@ func (j Plan) nodeMemory(nodes int) Node {
 
 	m := j.Base.Memory
 	paramBytes := 4 * int64(j.Base.TrainableSize) // the trainable parameters in float32
-	passes := j.Passes()
 	copies := node.CheckpointCopies(j.SaveSteps, j.MaxSteps, j.Base.TrainableSize)
 
 	// A node's lanes are divided among its devices. So host memory depends on the lanes per node, and device memory on
@@ -94,9 +92,9 @@ func (j Plan) nodeMemory(nodes int) Node {
 
 	// A device may keep the activations of all its lanes between their forward and backward passes.
 	peak := j.stepPeak(lanesPerDevice)
-	heldRows := passes.Rows * passes.Max
+	heldLanes := 1
 	if backend.IsDevice(j.Kind) && peak.Activations > m.Activations {
-		heldRows *= lanesPerDevice
+		heldLanes = lanesPerDevice
 	}
 
 	n := Node{
@@ -113,7 +111,7 @@ func (j Plan) nodeMemory(nodes int) Node {
 		{Name: "gradient sums", Host: j.sumBytes(paramBytes, m.Bucket, nodes), Hint: smaller},
 		{Name: "copies for checkpoints", Host: int64(copies) * 3 * paramBytes, Hint: smaller},
 		{
-			Name:   fmt.Sprintf("activations of %d x %d tokens", heldRows, slices.Max(passes.Lengths)),
+			Name:   fmt.Sprintf("activations of %d x %d tokens", heldLanes, j.LanePlan().Largest().Total()),
 			Device: j.activationBytes(lanesPerDevice),
 			Hint:   j.activationsHint(),
 		},
@@ -221,7 +219,7 @@ func (j Plan) ProgramBytes() int64 {
 		return goBytes
 	}
 
-	bytes := nodeBytes + operationBytes*int64(j.Base.Memory.Operations)*int64(len(j.Passes().Lengths))
+	bytes := nodeBytes + operationBytes*int64(j.Base.Memory.Operations)*int64(len(j.LanePlan().Sizes))
 	if j.Kind == backend.CUDA {
 		bytes += cudaBytes
 	}

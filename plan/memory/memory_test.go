@@ -79,7 +79,7 @@ func TestPredictedMemoryOfANode(t *testing.T) {
 		{"full", full.Node, "gradient sums", 100 + 2*100*9/32 + 2*100*13/32, 0},
 		{"full, two lost", full.Lost, "gradient sums", 100 + 100*9/32, 0}, // one node sends no messages, and keeps no sum for others
 		{"full", full.Node, "copies", 600, 0},
-		{"full", full.Node, "activations of 2 x 64 tokens", 0, 114},
+		{"full", full.Node, "activations of 1 x 128 tokens", 0, 114},
 		{"a tenth", few.Node, "frozen", 0, 90},
 		{"a tenth", few.Node, "gradients of 9 lanes", 90, 0},
 		{"a tenth", few.Node, "gradient sums", 10 + 7*10*9/32, 0}, // sums of the last six steps are kept
@@ -139,7 +139,7 @@ func TestTooLargeJobIsRefusedWithAHint(t *testing.T) {
 		"many lanes": {func(p *memory.Plan) { p.Lanes = 900 }, 20 * gb,
 			[]string{"gradients of 300 lanes", "fewer lanes with a larger micro_batch_size"}},
 		"long rows": {func(p *memory.Plan) { p.Base.Memory.Activations = 40 * gb }, 20 * gb,
-			[]string{"activations of 2 x 64 tokens, 49 GB", "micro_batch_size or sequence_len, or gradient_checkpointing: true"}},
+			[]string{"activations of 1 x 128 tokens, 49 GB", "micro_batch_size or sequence_len, or gradient_checkpointing: true"}},
 		"long rows, checkpointed": {
 			func(p *memory.Plan) {
 				p.Base.Memory.Activations = 40 * gb

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"carillon/backend"
-	"carillon/job"
 	"carillon/model"
 	"carillon/plan"
 )
@@ -32,13 +31,10 @@ func (j Plan) AdviseLength(err error, p *plan.Plan, check func(Plan) error) erro
 			break // The recipe allows no other length, for example because it sets length_buckets.
 		}
 
-		// If a length does not fit, longer ones will not either, so stop. The exception is the longest length that uses
-		// dense attention: the next one uses blockwise attention, which needs less memory, and may fit after all.
-		if check(shorter) == nil {
-			fitting = length
-		} else if length != job.MaxDenseAttention {
+		if check(shorter) != nil {
 			break
 		}
+		fitting = length
 	}
 
 	if fitting > 0 {
@@ -61,13 +57,16 @@ func (j Plan) withLength(p *plan.Plan, length int) (Plan, error) {
 	return j, err
 }
 
+// quickLength is the length, in tokens, above which attention takes much of a CPU's time.
+const quickLength = 1024
+
 // SlowLengthAdvice suggests a shorter sequence_len if the default would be slow on a CPU. Otherwise it returns "".
 func SlowLengthAdvice(kind string, p *plan.Plan) string {
-	isLong := p.Spec.SequenceLen > job.MaxDenseAttention
+	isLong := p.Spec.SequenceLen > quickLength
 	if !isLong || backend.IsDevice(kind) || p.Recipe.SetsLength() || !p.HasData() {
 		return ""
 	}
 
 	return fmt.Sprintf("rows of up to %d tokens are slow on a CPU; for a quicker job, set %s",
-		p.Spec.SequenceLen, p.Report().DescribeLength(job.MaxDenseAttention))
+		p.Spec.SequenceLen, p.Report().DescribeLength(quickLength))
 }

@@ -54,7 +54,7 @@ func runAttention(t *target, c string) (res attentionResult, err error) {
 		q := input("q", heads)
 		k := input("k", kvHeads)
 		v := input("v", kvHeads)
-		y := flash.Attention(q, k, v, 0.125)
+		y := flash.Attention(q, k, v, nil, 0.125)
 		outputs = append(autodiff.Gradient(graph.ReduceAllSum(graph.Mul(y, input("dy", heads))), q, k, v), y)
 	})
 	if err != nil {

@@ -4,6 +4,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"carillon/job"
@@ -104,6 +105,8 @@ var sets = map[string][]string{
 	},
 	"flash": {
 		"llama8b lora 1x8192 bf16 flash",
+		"llama8b lora 2x4096 bf16 flash chats",
+		"llama8b lora 4x2048 bf16 flash shared",
 		"attention 1x8192 heads=32/8 width=128",
 		// These end in a partial tile.
 		"attention 1x4100 heads=7/1 width=64",
@@ -112,7 +115,8 @@ var sets = map[string][]string{
 	"machine": {"llama8b full 4x512 bf16 checkpointing 8gpus", "llama70b lora 4x2048 bf16 checkpointing 8gpus"},
 }
 
-// options maps the optional words of a case to the recipe keys that they set. runCase handles 8gpus, eval and generate.
+// options maps the optional words of a case to the recipe keys that they set. runCase handles 8gpus, eval and generate, and
+// specOf chats and shared.
 var options = map[string][]string{
 	"bf16":          {"bf16=true"},
 	"flash":         {"flash_attention=true"},
@@ -128,6 +132,8 @@ var options = map[string][]string{
 	"128lanes":      {"lanes=128"},
 	"8lanes":        {"lanes=8"},
 	"8gpus":         {},
+	"chats":         {},
+	"shared":        {},
 	"eval":          {},
 	"generate":      {},
 }
@@ -166,5 +172,18 @@ func specOf(words []string, base string) (job.Spec, error) {
 	// The models have no weight files, so their weights must be initialized instead of loaded. Resolve accepts
 	// reinit_weights only for full fine-tuning, so the field is set afterwards.
 	spec.ReinitWeights = true
+
+	// These are the shapes that a planner chooses for chats whose lengths differ widely, and for those with a long system prompt.
+	plan := spec.LanePlan()
+	switch {
+	case slices.Contains(words, "chats"):
+		plan.Longest = plan.Sizes[0]
+		plan.Texts = 2*plan.Texts - 1
+		spec.Layout = plan
+	case slices.Contains(words, "shared"):
+		plan.Shared = 3 * spec.SequenceLen / 4
+		plan.Sizes[0].Tokens -= (plan.Texts - 1) * plan.Shared
+		spec.Layout = plan
+	}
 	return spec, err
 }

@@ -1,4 +1,4 @@
-"""answers.py DIR <JOB: the steps of DPO or GRPO with TRL, for make bench SUITE=jobs. See jobs.py for JOB.
+"""answers.py DIR <JOB: the steps of SFT, DPO or GRPO with TRL, for make bench SUITE=jobs. See jobs.py for JOB.
 
 GRPO gets the same prompts, and the graders of recipes/sums.yaml. Each side samples its own answers.
 """
@@ -15,7 +15,7 @@ import trl
 from jobs import StepLines
 
 job = json.load(sys.stdin)
-spec, groups = job["spec"], [group["rows"] for step in job["steps"] for group in step]
+spec, groups = job["spec"], [group.get("rows", group) for step in job["steps"] for group in step]
 name, _, revision = spec["base_model"].partition("@")
 model = t.AutoModelForCausalLM.from_pretrained(name, revision=revision, dtype=torch.float32)
 tokenizer = t.AutoTokenizer.from_pretrained(name, revision=revision)
@@ -31,7 +31,10 @@ def reward(prompts, completions, completion_ids, **_):
             for prompt, text, ids in zip(prompts, completions, completion_ids)]
 
 
-if spec["task_type"] == "dpo":
+if spec["task_type"] == "causal_lm":
+    args = trl.SFTConfig(sys.argv[1], train_sampling_strategy="sequential", max_length=None, **keys)
+    trainer = trl.SFTTrainer(model, args=args, train_dataset=datasets.Dataset.from_list(groups), **both)
+elif spec["task_type"] == "dpo":
     records = [dict(prompt=tokenizer.decode(c["Tokens"][:c["Start"]]), chosen=tokenizer.decode(c["Tokens"][c["Start"]:]),
                     rejected=tokenizer.decode(r["Tokens"][r["Start"]:])) for c, r in groups]
     args = trl.DPOConfig(sys.argv[1], train_sampling_strategy="sequential", **keys)

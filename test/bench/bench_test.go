@@ -109,7 +109,7 @@ func TestSameLoss(t *testing.T) {
 	}
 }
 
-func TestThePeerGetsTheExamplesOfAPaddingFreeJob(t *testing.T) {
+func TestThePeerGetsTheExamplesOfAllLanes(t *testing.T) {
 	var examples []shard.Example
 	for length := 2; length < 6; length++ {
 		tokens := slices.Repeat([]int32{1}, length)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -23,6 +24,7 @@ const (
 type jobs struct {
 	exe   string         // path of the carillon program, or "" to build it
 	sms   string         // path of the SMS Spam Collection, if there is one
+	data  string         // the directory that inputs.py has written, if there is one
 	only  *regexp.Regexp // selects, by name, the rows of the report's tables to measure
 	pairs int            // how often each row is measured, with both Carillon and Python
 	dir   string         // temporary directory of the current row
@@ -40,9 +42,12 @@ type notMeasured string
 func (why notMeasured) Error() string { return "not measured: " + string(why) }
 
 const (
-	miniLM  = "sentence-transformers/all-MiniLM-L6-v2"
-	smolLM  = "HuggingFaceTB/SmolLM2-135M-Instruct"
-	granite = "ibm-granite/granite-3.1-1b-a400m-instruct"
+	miniLM     = "sentence-transformers/all-MiniLM-L6-v2"
+	smolLM     = "HuggingFaceTB/SmolLM2-135M-Instruct"
+	distilBERT = "distilbert/distilbert-base-uncased"
+	modernBERT = "answerdotai/ModernBERT-base"
+	t5Small    = "google-t5/t5-small"
+	granite    = "ibm-granite/granite-3.1-1b-a400m-instruct"
 )
 
 // mails holds the arguments of the email classifier of docs/start/first-model.md.
@@ -51,13 +56,17 @@ var mails = []string{"recipes/data/mails.csv", "--base", miniLM}
 func (j *jobs) stepRows() (rows []jobRow) {
 	full := func(args ...string) []string { return append([]string{"--set", "method=full"}, args...) }
 	search := []string{"recipes/data/helpdesk.jsonl", "--base", miniLM}
+	chats := func(args ...string) []string {
+		return append([]string{"recipes/data/chats.jsonl", "--base", smolLM}, args...)
+	}
 
 	trainings := []training{
 		{name: "mails", title: "emails, MiniLM, LoRA", window: 5, args: mails},
-		{name: "sms", title: "SMS, DistilBERT, LoRA", window: 2, args: []string{j.sms, "--base", "distilbert/distilbert-base-uncased"}},
-		{name: "modernbert", title: "emails, ModernBERT, LoRA", window: 1,
-			args: []string{mails[0], "--base", "answerdotai/ModernBERT-base"}},
-		{name: "chats", title: "chats, SmolLM2, LoRA", window: 1, args: []string{"recipes/data/chats.jsonl", "--base", smolLM}},
+		{name: "sms", title: "SMS, DistilBERT, LoRA", window: 2, args: []string{j.sms, "--base", distilBERT}},
+		{name: "modernbert", title: "emails, ModernBERT, LoRA", window: 1, args: []string{mails[0], "--base", modernBERT}},
+		{name: "chats", title: "chats, SmolLM2, LoRA (TRL)", window: 1, args: chats(), script: trlScript},
+		{name: "prompt", title: "chats, SmolLM2, prompt tuning", window: 1, args: chats("--method", "prompt")},
+		{name: "prefix", title: "chats, SmolLM2, prefix tuning", window: 1, args: chats("--method", "prefix")},
 		{name: "experts", title: "chats, Granite 1B with experts, LoRA", window: 1,
 			args: []string{"recipes/data/chats.jsonl", "--base", granite}},
 		{name: "pairs", title: "DPO, SmolLM2, LoRA (TRL)", window: 1, args: []string{"recipes/preferences.yaml"}, script: trlScript},
@@ -65,18 +74,42 @@ func (j *jobs) stepRows() (rows []jobRow) {
 		{name: "mails-full", title: "emails, MiniLM, `full`", window: 5, args: full(mails...)},
 		{
 			name: "contracts-full", title: "summaries, T5 small, `full`", window: 1,
-			args: full("recipes/data/contracts.jsonl", "--base", "google-t5/t5-small"),
+			args: full("recipes/data/contracts.jsonl", "--base", t5Small),
 		},
 		{name: "search", title: "search, MiniLM, LoRA (sentence-transformers)", window: 2, args: search, script: sentencesScript},
 		{name: "search-full", title: "the same, `full`", window: 2, args: full(search...), script: sentencesScript},
 		{name: "mails-avx2", title: "emails, MiniLM, LoRA, AVX2 only on both sides", window: 5, args: mails, avx2: true},
 	}
 
-	for _, t := range trainings {
+	for _, t := range append(trainings, j.publicTrainings()...) {
 		measure := func(ctx context.Context) ([][]string, error) { return j.steps(ctx, t) }
 		rows = append(rows, jobRow{name: t.name, title: t.title, measure: measure})
 	}
 	return rows
+}
+
+// publicTrainings returns the jobs on the datasets of inputs.py.
+func (j *jobs) publicTrainings() []training {
+	on := func(dataset, base string, args ...string) []string {
+		if j.data == "" {
+			return []string{""}
+		}
+		return append([]string{filepath.Join(j.data, dataset+".jsonl"), "--base", base}, args...)
+	}
+
+	return []training{
+		{name: "system", title: "chats after a system prompt of 560 tokens, SmolLM2, LoRA (TRL)", window: 1,
+			args: on("intents", smolLM, "--batch-size", "4"), script: trlScript},
+		{name: "turns", title: "chats of 2 to 12 turns, SmolLM2, LoRA (TRL)", window: 1,
+			args: on("conversations", smolLM, "--batch-size", "4"), script: trlScript},
+		{name: "dpo-long", title: "DPO with long prompts, SmolLM2, LoRA (TRL)", window: 1,
+			args: on("preferences", smolLM, "--batch-size", "2"), script: trlScript},
+		{name: "mlm", title: "masked news, DistilBERT, LoRA", window: 2, args: on("news", distilBERT, "--set", "task_type=masked_lm")},
+		{name: "t5-legal", title: "legal summaries, T5 small, LoRA", window: 2, args: on("summaries", t5Small)},
+		{name: "pages", title: "pages, MiniLM, LoRA", window: 1, args: on("pages", miniLM, "--set", "sequence_len=512")},
+		{name: "medquad", title: "medical search, MiniLM, LoRA (sentence-transformers)", window: 1,
+			args: on("answers", miniLM), script: sentencesScript},
+	}
 }
 
 func (j *jobs) commandRows() []jobRow {
@@ -117,7 +150,8 @@ func (j *jobs) section(ctx context.Context, r *report) error {
 	}
 
 	r.describeJobs(j.pairs, versions)
-	head := []string{"training step", "carillon, s", "Trainer, s", "fraction of Trainer's time", "carillon, cores", "Trainer, cores"}
+	head := []string{"training step", "carillon, s", "Trainer, s", "fraction of Trainer's time", "carillon, cores", "Trainer, cores",
+		"FLOPs over the least", "with sharing across lanes"}
 	if err := j.table(ctx, r, j.stepRows(), head...); err != nil {
 		return err
 	}
@@ -149,7 +183,7 @@ func (j *jobs) check(ctx context.Context) (versions string, err error) {
 }
 
 func (r *report) describeJobs(pairs int, versions string) {
-	r.printf("Measured with `make bench SUITE=jobs SMS=FILE`; %s.", versions)
+	r.printf("Measured with `make bench SUITE=jobs SMS=FILE DATA=DIR`; %s.", versions)
 	r.printf("FILE is the [SMS Spam Collection](https://archive.ics.uci.edu/dataset/228/sms+spam+collection): " +
 		"the file `SMSSpamCollection`, or a CSV file of it.")
 	r.printf("All figures are wall times, and medians over %d pairs of alternating runs.\n", pairs)

@@ -24,8 +24,9 @@ import peft
 import torch
 import transformers as t
 
-MODELS = {"seq_cls": t.AutoModelForSequenceClassification, "causal_lm": t.AutoModelForCausalLM, "seq2seq_lm": t.AutoModelForSeq2SeqLM}
-PEFT_TASKS = {"seq_cls": "SEQ_CLS", "causal_lm": "CAUSAL_LM", "seq2seq_lm": "SEQ_2_SEQ_LM"}
+MODELS = {"seq_cls": t.AutoModelForSequenceClassification, "causal_lm": t.AutoModelForCausalLM, "seq2seq_lm": t.AutoModelForSeq2SeqLM,
+          "masked_lm": t.AutoModelForMaskedLM}
+PEFT_TASKS = {"seq_cls": "SEQ_CLS", "causal_lm": "CAUSAL_LM", "seq2seq_lm": "SEQ_2_SEQ_LM", "masked_lm": None}
 
 
 def main():
@@ -77,6 +78,10 @@ def load(spec):
             lora["target_modules"] = [path for path, layer in model.base_model.named_modules() if isinstance(layer, linear) and path != "lm_head"]
             lora["target_modules"] += ["head.dense"] if hasattr(model, "head") else []  # ModernBERT's pooler
         model = peft.get_peft_model(model, peft.LoraConfig(task_type=PEFT_TASKS[spec["task_type"]], **lora))
+    elif spec["method"] in ("prompt", "prefix"):
+        config = peft.PromptTuningConfig if spec["method"] == "prompt" else peft.PrefixTuningConfig
+        tokens = spec[spec["method"]]["num_virtual_tokens"]
+        model = peft.get_peft_model(model, config(task_type=PEFT_TASKS[spec["task_type"]], num_virtual_tokens=tokens))
     tokenizer = t.AutoTokenizer.from_pretrained(name, revision=revision)
     tokenizer.pad_token = tokenizer.pad_token or tokenizer.eos_token  # GPT-2 has none
     return model, tokenizer

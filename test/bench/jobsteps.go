@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"carillon/job"
 )
@@ -68,7 +69,10 @@ func (j *jobs) steps(ctx context.Context, t training) ([][]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return [][]string{t.line(all)}, ours.checkUndisturbed()
+
+	base, _, _ := strings.Cut(same.Spec.BaseModel, "@")
+	ratios, err := flopRatios(ctx, ours.dir, base)
+	return [][]string{append(t.line(all), ratios...)}, errors.Join(err, ours.checkUndisturbed())
 }
 
 func (j *jobs) canMeasure(t training) error {

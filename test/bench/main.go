@@ -45,6 +45,7 @@ func main() {
 		regexpFlag(&j.only))
 	flag.StringVar(&j.exe, "carillon", "", "with -jobs: the `file` of the program to measure (default: build it)")
 	flag.StringVar(&j.sms, "sms", "", "with -jobs: the `file` of the SMS Spam Collection")
+	flag.StringVar(&j.data, "inputs", "", "with -jobs: the `directory` that inputs.py has written")
 	pairs := flag.Uint("pairs", 0, "the `number` of pairs with -jobs (default 5) or -methods (default 10)")
 	repeat := flag.String("repeat", "",
 		"only repeat the run of a language model in this `directory` with Trainer, and print its validation loss")

@@ -108,7 +108,6 @@ func specOf(r *runs.Run) (job.Spec, error) {
 func (t *trainerJob) addExamples(set *shard.Set) {
 	var b shard.Batch
 	sampler := shard.Sampler(t.Spec.SamplerConfig())
-	sampler.PackedLengths = nil // The peer pads its rows. A step has the same examples either way.
 	task := set.Info().Task
 
 	t.Steps = make([][]example, t.Spec.TotalSteps(set.EpochLen()))

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"carillon/backend"
+	"carillon/export/infertest"
 	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/run"
@@ -125,5 +126,31 @@ func checkDeviceSettings(t *testing.T, o outcome, want job.DeviceSettings) {
 	t.Helper()
 	if got := o.Origin.DeviceSettings; got == nil || *got != want {
 		t.Errorf("the run has recorded %v, want %v", got, want)
+	}
+}
+
+// Lanes of several examples have one hash on any number of GPUs. Long ones get flash attention by default, on their slots.
+func TestListsHaveOneHash(t *testing.T) {
+	notInShort(t)
+	begin(t)
+	needBF16(t)
+
+	llama := tiny("llama", oneKeyHead, `"max_position_embeddings": 512`)
+	prompted := writeRecords(t, `{"prompt": "`+strings.Repeat("Answer. ", 32)+`#", "completion": " no ?"}`)
+
+	for name, j := range map[string]tinyJob{
+		"shared prompt": newJob(t, llama, tasks.CausalLM, "length_buckets=[320]", fmt.Sprintf(`datasets=[{"path": %q}]`, prompted)),
+		"DPO":           newJob(t, llama, tasks.DPO, "micro_batch_size=5", "max_steps=4"),
+		"T5":            newJob(t, infertest.T5, tasks.Seq2SeqLM),
+	} {
+		t.Run(name, func(t *testing.T) {
+			want := newMachine(t, "l4").train(j)
+			checkDeviceSettings(t, want, job.DeviceSettings{BF16: true, FlashAttention: name == "shared prompt"})
+			checkSameBits(t, newMachine(t, "l4,l4").train(j), want)
+
+			onCPU := newMachine(t, "l4")
+			onCPU.backend = backend.CPU
+			checkNear(t, "losses", want.losses, onCPU.train(j).losses, 2e-2)
+		})
 	}
 }

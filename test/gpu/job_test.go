@@ -99,7 +99,6 @@ method: lora
 val_set_size: 0
 watch: none
 length_buckets: [16]
-padding_free: false
 lanes: 2
 micro_batch_size: 2
 max_steps: 2

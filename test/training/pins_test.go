@@ -41,6 +41,11 @@ var longAnswers = task{name: tasks.CausalLM, config: longContext, record: func(i
 	return map[string]any{"prompt": text, "completion": strings.Repeat(fmt.Sprint(" no ", i%3), 20+2*(i%40))}
 }}
 
+// promptedAnswers begin with the same 280 tokens.
+var promptedAnswers = task{name: tasks.CausalLM, config: longContext, record: func(i int, text string) map[string]any {
+	return map[string]any{"prompt": strings.Repeat("Answer. ", 35) + text, "completion": strings.Repeat(" no", 1+i%5)}
+}}
+
 // pinnedJob is a tiny job whose results must not change unnoticed.
 type pinnedJob struct {
 	name string
@@ -60,12 +65,13 @@ var pinnedJobs = []pinnedJob{
 	{"causal_lm kl", answers, "kl_weight=1 kl_texts=2"},
 	{"causal_lm packing", answers, "sample_packing=true sequence_len=48"},
 	{"causal_lm long packing", longAnswers, forThreeNodes + " sample_packing=true sequence_len=1100"},
-	{"causal_lm padding-free", answers.on(llama), "padding_free=true micro_batch_size=8"},
+	{"causal_lm long lanes", answers.on(llama), "micro_batch_size=8"},
+	{"causal_lm shared prompt", promptedAnswers, forThreeNodes + " micro_batch_size=3"},
 	{"causal_lm noise", answers, "neftune_noise_alpha=5 token_dropout=0.2 train_on_inputs=true"},
 	{"causal_lm 4 bits", answers.on(llama), "load_in_4bit=true"},
 	{"causal_lm chunked loss", answers.on(largeVocabulary), "sequence_len=64 micro_batch_size=8 max_steps=2"},
 	{"causal_lm dataset weights", answers, `datasets=[{"path":"$DATA"},{"path":"$MORE","weight":0.3}]`},
-	{"seq2seq_lm lora", targets, ""},
+	{"seq2seq_lm lora", targets, forThreeNodes + " micro_batch_size=3"},
 	{"seq2seq_lm full", targets, "method=full"},
 	{"seq2seq_lm prefix", targets, "method=prefix"},
 	{"seq2seq_lm kl", targets, "kl_weight=1 kl_texts=2"},
@@ -90,6 +96,7 @@ var pinnedJobs = []pinnedJob{
 	{"reranker softmax", candidates, forThreeNodes + " loss_type=softmax"},
 	{"reranker pairs", labeledPairs, "method=full"},
 	{"dpo", preferences, forThreeNodes + " rpo_alpha=0.5 micro_batch_size=2"},
+	{"dpo epochs", preferences, forThreeNodes + " micro_batch_size=6"},
 	{"simpo", preferences.as(tasks.SimPO), "method=prompt"},
 	{"orpo", preferences.as(tasks.ORPO), "method=full"},
 	{"reward", preferences.as(tasks.Reward), ""},
@@ -258,13 +265,8 @@ func TestPinnedAdaptersWithFaults_XLA(t *testing.T) {
 				return
 			}
 
-			drills := "kill=n2@3"
-			if j.task.config == mixture {
-				drills += ",join=n4@4"
-			}
-
 			j.set += " nodes=3"
-			checkWithDrills(t, onCPU, j, drills, pins[j.name].adapter)
+			checkWithDrills(t, onCPU, j, "kill=n2@3,join=n4@4", pins[j.name].adapter)
 		})
 	}
 }
@@ -294,7 +296,7 @@ func checkGroupsWithFaults(t *testing.T, e carillon.Env, j pinnedJob, want strin
 	}
 
 	drills := "kill=n2@2:forward,join=n4@3,kill=n3@5:backward"
-	if p.Spec.TaskType.Groups().InBatch {
+	if p.Spec.TaskType.Groups().InBatch || j.name == "dpo epochs" {
 		drills += ",kill=n1@6:gather"
 	}
 	j.set += " nodes=3"

@@ -141,7 +141,7 @@ func (d *doctor) testBackend(ctx context.Context) (backend.Choice, bool) {
 		d.fail("device test", why)
 	}
 
-	if hasFlashAttention(c) {
+	if mayHaveFlashAttention(c) {
 		o.FlashAttention = true
 		_, err = o.Test(ctx, c.Name)
 		d.check("flash attention", "the same bits in each run, and close to standard attention", err)
@@ -170,4 +170,4 @@ func (d *doctor) describeGPUs(ctx context.Context) {
 	}
 }
 
-func hasFlashAttention(c backend.Choice) bool { return c.HasBF16() && c.Kind != backend.TPU }
+func mayHaveFlashAttention(c backend.Choice) bool { return c.HasBF16() && c.Kind != backend.TPU }

@@ -52,7 +52,7 @@ func (d *doctor) measure(ctx context.Context, j *testJob) {
 		report("update", m.update)
 	}
 	report("LoRA lane", func() (string, error) { return m.lane(ctx, standardAttention) })
-	if hasFlashAttention(j.choice) {
+	if mayHaveFlashAttention(j.choice) {
 		report("with flash", func() (string, error) { return m.lane(ctx, flashAttention) })
 	}
 	if len(be.Devices()) > 1 {

@@ -10,8 +10,9 @@ import (
 	"carillon/internal/testtool"
 )
 
-// The packed rows of most cases are longer than the model's context, and the last step has fewer examples.
-func TestPackedLanesHaveTheLossOfPaddedOnes(t *testing.T) {
+// One lane with all examples has the steps of a lane for each. Most such lists are longer than the model's context, and the last
+// step has fewer examples.
+func TestLanesDoNotChangeTheLoss(t *testing.T) {
 	for name, tt := range map[string]struct {
 		task
 		set string
@@ -19,7 +20,10 @@ func TestPackedLanesHaveTheLossOfPaddedOnes(t *testing.T) {
 		"GPT-2":               {answers, "method=full"},
 		"Llama":               {answers.on(llama), "token_dropout=0.2 train_on_inputs=true"},
 		"prefix tuning":       {answers.on(llama), "method=prefix"},
-		"blockwise attention": {longAnswers, "micro_batch_size=4 num_epochs=0.4"},
+		"blockwise attention": {longAnswers, "num_epochs=0.4"},
+		"shared prompt":       {promptedAnswers, "method=prompt"},
+		"DPO":                 {preferences, "num_epochs=2"},
+		"T5":                  {targets, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "GPT-2" {
@@ -27,9 +31,9 @@ func TestPackedLanesHaveTheLossOfPaddedOnes(t *testing.T) {
 			}
 			t.Parallel()
 
-			set := strings.Fields("compression=q32 micro_batch_size=8 num_epochs=1 " + tt.set)
-			curveWith := func(paddingFree string) (losses, norms []float64) {
-				recipe := tt.recipe(t, tt.file(t, 100, 2, ""), slices.Concat(set, []string{"padding_free=" + paddingFree})...)
+			set := strings.Fields("compression=q32 batch_size=8 num_epochs=1 " + tt.set)
+			curveWith := func(lanes string) (losses, norms []float64) {
+				recipe := tt.recipe(t, tt.file(t, 100, 2, ""), slices.Concat(set, []string{"lanes=" + lanes})...)
 				p := must(carillon.NewPlan(t.Context(), env, recipe))
 				r := must(carillon.Train(testtool.Context(t), env, p, carillon.TrainOptions{NoResult: true}))
 
@@ -40,8 +44,8 @@ func TestPackedLanesHaveTheLossOfPaddedOnes(t *testing.T) {
 				return losses, norms
 			}
 
-			wantLosses, wantNorms := curveWith("false")
-			losses, norms := curveWith("true")
+			wantLosses, wantNorms := curveWith("8")
+			losses, norms := curveWith("1")
 
 			isNear := func(a, b float64) bool { return math.Abs(a-b) <= 1e-4*b }
 			if len(losses) < 2 || !slices.EqualFunc(losses, wantLosses, isNear) || !slices.EqualFunc(norms, wantNorms, isNear) {

@@ -1,0 +1,64 @@
+package layout
+
+import "slices"
+
+// Pass is the input of one forward and backward pass.
+type Pass struct {
+	Shape
+	Input, Target List // Target is empty without a decoder
+
+	// First is the index of the pass's first text among those that were given to Plan.Pack. The others follow it.
+	First int
+}
+
+// Output returns the list whose tokens have the labels.
+func (p Pass) Output() List {
+	if p.Targets > 0 {
+		return p.Target
+	}
+	return p.Input
+}
+
+// Pass arranges the texts of each row, which must fit into the shape.
+func (s Shape) Pass(rows ...[]Text) Pass {
+	texts := slices.Concat(rows...)
+	longestFirst := sequence(len(texts))
+	slices.SortStableFunc(longestFirst, func(i, j int) int { return len(texts[j].Tokens) - len(texts[i].Tokens) })
+
+	p := Pass{Shape: s, Input: newList(s.Input(), rows, longestFirst)}
+	if s.Targets == 0 {
+		return p
+	}
+
+	targets := make([][]Text, len(rows))
+	for i, row := range rows {
+		for _, t := range row {
+			targets[i] = append(targets[i], *t.Target)
+		}
+	}
+	p.Target = newList(s.Target(), targets, longestFirst)
+	return p
+}
+
+// Pack returns the passes of a lane: one, unless the texts exceed the largest shape. Each run of `together` texts stays in one pass.
+// The plan must hold the texts (Holds).
+func (p Plan) Pack(texts []Text, together int) []Pass {
+	if i := p.ShapeFor(LoadOf(texts, p.Shared)); i >= 0 {
+		return []Pass{p.Shapes()[i].Pass(texts)}
+	}
+
+	half := len(texts) / together / 2 * together
+	later := p.Pack(texts[half:], together)
+	for i := range later {
+		later[i].First += half
+	}
+	return append(p.Pack(texts[:half], together), later...)
+}
+
+// CountPasses returns the number of passes that Pack makes of single texts.
+func (p Plan) CountPasses(texts []Text) int {
+	if len(texts) < 2 || p.ShapeFor(LoadOf(texts, p.Shared)) >= 0 {
+		return 1
+	}
+	return p.CountPasses(texts[:len(texts)/2]) + p.CountPasses(texts[len(texts)/2:])
+}

@@ -1,0 +1,54 @@
+package nn
+
+import "fmt"
+
+// flashState records whether a graph should use flash attention, and whether it can.
+type flashState struct {
+	on       bool   // whether UseFlashAttention was called
+	asked    bool   // whether the graph has a decoder-only model's self-attention
+	obstacle string // why flash attention cannot be used, or ""
+}
+
+// maxFlashWidth is the largest head dimension that cuDNN's flash attention supports on every GPU on which it runs.
+const maxFlashWidth = 128
+
+// UseFlashAttention makes SelfAttention use flash attention where it can.
+func (p Params) UseFlashAttention() Params {
+	p.b.flash.on = true
+	return p
+}
+
+// FlashObstacle says why the graph so far cannot use flash attention, or returns "".
+func (p Params) FlashObstacle() string {
+	if !p.b.flash.asked {
+		return "it is only for decoder-only models, such as GPT-2 and Llama"
+	}
+	return p.b.flash.obstacle
+}
+
+// checkFlash records whether a self-attention with heads of the given width could use flash attention.
+func (p Params) checkFlash(sc Scores, width int) {
+	if !sc.Causal || sc.Bias != nil {
+		return
+	}
+
+	state := &p.b.flash
+	state.asked = true
+
+	switch {
+	case p.b.added != nil:
+		state.obstacle = "it takes no extra keys, which method prefix adds"
+	case sc.Cap != 0:
+		state.obstacle = "it cannot cap the scores, as this model does"
+	case width%8 != 0 || width > maxFlashWidth:
+		state.obstacle = fmt.Sprintf("the model's heads are %d wide, and it takes multiples of 8 up to %d", width, maxFlashWidth)
+	}
+}
+
+// usesFlash reports whether texts of up to t tokens get flash attention. They do not during generation, or if they exceed the
+// sliding window.
+func (sc Scores) usesFlash(p Params, t int) bool {
+	isGenerating := p.b.cache != nil
+	fitsWindow := sc.Window == 0 || t <= sc.Window
+	return p.b.flash.on && p.FlashObstacle() == "" && !isGenerating && fitsWindow
+}
