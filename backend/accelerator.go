@@ -12,6 +12,7 @@ import (
 
 	"carillon/backend/nvidia"
 	"carillon/backend/xlaplugin"
+	"carillon/internal/flash"
 )
 
 // An accelerator is a kind of device that an XLA plugin drives.
@@ -142,7 +143,7 @@ func (o Options) prepare(ctx context.Context, d accelerator) (Choice, error) {
 
 	c := Choice{Kind: d.kind, Name: d.kind + ":" + path, Why: fmt.Sprintf("%s: XLA's plugin %s", d.kind, path)}
 	if o.Tried {
-		c.FlashPassed = o.FlashPassed
+		c.FlashWidth = o.FlashWidth
 		return c, nil
 	}
 
@@ -157,7 +158,7 @@ func (o Options) prepare(ctx context.Context, d accelerator) (Choice, error) {
 	c.NominalMemory = result.NominalMemory
 	c.Capability = result.Capability
 	c.Exclusive = result.Exclusive
-	c.FlashPassed = result.flashPassed
+	c.FlashWidth = result.FlashWidth
 	c.FlashFailure = result.flashFailure
 
 	summary := fmt.Sprintf("%s: %d x %s, XLA's plugin %s, tried: within %.0e of the Go backend",
@@ -332,6 +333,20 @@ func readTrimmed(path string) string {
 
 // beforeAmpere matches the names of NVIDIA's GPUs that multiply bfloat16 no faster than float32.
 var beforeAmpere = regexp.MustCompile(`Tesla|Quadro|TITAN|GTX|RTX 20[678]0|\b(T4G?|T\d{3,4}|V100)\b`)
+
+// takesWideHeads matches the names of the GPUs on which cuDNN accepts flash.MaxWidth: those of compute capability 9 and 10.
+var takesWideHeads = regexp.MustCompile(`\b(G?H[128]00|H20|G?B[123]00)\b`)
+
+// NominalFlashWidth returns the FlashWidth of a GPU that passes all tests.
+func (c Choice) NominalFlashWidth() int {
+	switch {
+	case !c.HasBF16() || c.Kind == TPU:
+		return 0
+	case takesWideHeads.MatchString(c.Device):
+		return flash.MaxWidth
+	}
+	return flash.UsualWidth
+}
 
 // HasBF16 reports whether the device has hardware for bfloat16. The fake GPU counts as having it.
 func (c Choice) HasBF16() bool { return IsDevice(c.Kind) && !beforeAmpere.MatchString(c.Device) }

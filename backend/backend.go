@@ -119,8 +119,8 @@ type Options struct {
 	FlashAttention bool
 	// TryFlashAttention does the same, but a device that fails only that part is still used (Choice.FlashFailure).
 	TryFlashAttention bool
-	// FlashPassed says, with Tried, that the parent process has tested flash attention too.
-	FlashPassed bool
+	// FlashWidth is, with Tried, the Choice.FlashWidth that the parent process has found.
+	FlashWidth int
 
 	plugin   string // the FILE in a Name such as "cuda:FILE"
 	fakeGPUs int    // the N in the Name "fakegpu:N", otherwise 1
@@ -151,7 +151,7 @@ type Choice struct {
 	// Capability is an NVIDIA GPU's compute capability, such as 8.9, or 0.
 	Capability float64
 
-	FlashPassed  bool   // whether flash attention has passed its test on the devices
+	FlashWidth   int    // the largest head dimension with which flash attention has passed its test on the devices, or 0
 	FlashFailure string // why it has failed that test, or ""
 
 	Exclusive bool     // only one process at a time can open the devices
@@ -160,7 +160,7 @@ type Choice struct {
 }
 
 // HasFlashAttention reports whether a job may use flash attention by default.
-func (c Choice) HasFlashAttention() bool { return c.HasBF16() && (c.FlashPassed || c.Kind == FakeGPU) }
+func (c Choice) HasFlashAttention() bool { return c.HasBF16() && c.FlashWidth > 0 }
 
 // Platform names the kind of backend and of processor, such as "cpu/amd64".
 func (c Choice) Platform() string { return c.Kind + "/" + runtime.GOARCH }
@@ -216,8 +216,8 @@ func (c Choice) Flags() []string {
 	if namesDevice {
 		flags = append(flags, "--tried")
 	}
-	if c.FlashPassed {
-		flags = append(flags, "--flash-passed")
+	if c.FlashWidth > 0 && c.Kind == CUDA {
+		flags = append(flags, "--flash-width", strconv.Itoa(c.FlashWidth))
 	}
 	if c.Threads > 0 {
 		flags = append(flags, "--threads", strconv.Itoa(c.Threads))

@@ -13,6 +13,7 @@ import (
 
 	"carillon/backend/fakegpu"
 	"carillon/backend/offload"
+	"carillon/internal/flash"
 )
 
 // OnDevice returns a Backend for the first device of a compute backend that the caller has opened. Package offload
@@ -125,11 +126,12 @@ func (b *Backend) fakeGPU(o Options) (*Backend, error) {
 		size = humanize.Bytes(uint64(o.Memory))
 	}
 	c := Choice{
-		Kind:    FakeGPU,
-		Name:    fmt.Sprint(FakeGPU, ":", o.fakeGPUs),
-		Threads: b.choice.Threads,
-		Memory:  o.Memory,
-		Device:  "fake GPU",
+		Kind:       FakeGPU,
+		FlashWidth: flash.UsualWidth,
+		Name:       fmt.Sprint(FakeGPU, ":", o.fakeGPUs),
+		Threads:    b.choice.Threads,
+		Memory:     o.Memory,
+		Device:     "fake GPU",
 	}
 	c.Why = fmt.Sprintf("%s: the CPU in place of %s with %s (%s)", FakeGPU, english.Plural(o.fakeGPUs, "device", ""), size, b.choice.Why)
 	if c.Devices, err = o.usable(o.fakeGPUs); err != nil {

@@ -42,7 +42,7 @@ type TestResult struct {
 	Unused        []string `json:"unused,omitempty"`         // a reason for each of the machine's devices that was not opened
 	Notes         []string `json:"notes,omitempty"`          // what the user should know about the devices
 
-	flashPassed  bool // as in Choice
+	FlashWidth   int `json:"flash_width,omitempty"` // as in Choice
 	flashFailure string
 }
 
@@ -67,16 +67,16 @@ func (o Options) Test(ctx context.Context, name string) (TestResult, error) {
 	}
 
 	// Skip the test of flash attention on a TPU, which lacks it. Package model tells the user if a recipe asks for it.
-	isWorthTrying := o.TryFlashAttention && Choice{Kind: CUDA, Capability: result.Capability}.HasBF16()
+	isWorthTrying := o.TryFlashAttention && Choice{Kind: CUDA, Device: result.Device}.HasBF16()
 	if !(o.FlashAttention || isWorthTrying) || strings.HasPrefix(name, TPU) {
 		return result, nil
 	}
 
 	process.command = append(process.command, "--flash-attention")
-	_, err = process.on(result.Passed).result(ctx)
+	withFlash, err := process.on(result.Passed).result(ctx)
 	switch {
 	case err == nil:
-		result.flashPassed = true
+		result.FlashWidth = withFlash.FlashWidth
 	case ctx.Err() != nil:
 		return result, ctx.Err()
 	case o.FlashAttention:
@@ -237,12 +237,8 @@ func probe(ctx context.Context, o Options, runReference probeFunc) (TestResult, 
 	}
 
 	if o.FlashAttention {
-		for _, device := range be.Devices() {
-			if err := tryFlashAttention(device.Compute()); err != nil {
-				return result, err
-			}
-		}
-		return result, nil
+		result.FlashWidth, err = be.testFlashAttention()
+		return result, err
 	}
 
 	o.Name = Go

@@ -33,30 +33,46 @@ func TestAProbeIsGivenUpWithItsContext(t *testing.T) {
 
 func TestFlashAttentionIsUsedOnlyIfItPasses(t *testing.T) {
 	const prober = `case "$*" in
-		*--flash-attention*) echo "{\"error\": \"$FLASH_ERROR\"}" ;;
-		*) echo '{"passed": [0], "capability": 9.0}' ;;
+		*--flash-attention*) echo "{\"error\": \"$FLASH_ERROR\", \"flash_width\": 128}" ;;
+		*) echo "{\"passed\": [0], \"device\": \"$DEVICE\"}" ;;
 	esac`
 
+	device := "NVIDIA L4"
 	test := func(o Options, failure string) (TestResult, error) {
 		o.Prober = []string{"sh", "-c", prober, "prober"}
-		o.ProberEnv = []string{"FLASH_ERROR=" + failure}
+		o.ProberEnv = []string{"FLASH_ERROR=" + failure, "DEVICE=" + device}
 		return o.Test(t.Context(), CUDA)
 	}
 
-	if r, err := test(Options{TryFlashAttention: true}, ""); err != nil || !r.flashPassed || r.flashFailure != "" {
+	if r, err := test(Options{TryFlashAttention: true}, ""); err != nil || r.FlashWidth != 128 || r.flashFailure != "" {
 		t.Errorf("a good device gives %+v, %v", r, err)
 	}
-	if r, err := test(Options{}, ""); err != nil || r.flashPassed {
+	if r, err := test(Options{}, ""); err != nil || r.FlashWidth != 0 {
 		t.Errorf("without the test, it gives %+v, %v", r, err)
 	}
 
 	r, err := test(Options{TryFlashAttention: true}, "other bits")
-	if err != nil || r.flashPassed || !strings.Contains(r.flashFailure, "(other bits), so this machine computes without it") {
+	if err != nil || r.FlashWidth != 0 || !strings.Contains(r.flashFailure, "(other bits), so this machine computes without it") {
 		t.Errorf("a bad device gives %+v, %v", r, err)
 	}
 
 	_, err = test(Options{FlashAttention: true}, "other bits")
 	wantError(t, err, "other bits; set flash_attention: false")
+
+	device = "Tesla T4"
+	if r, err := test(Options{TryFlashAttention: true}, "no bf16"); err != nil || r.FlashWidth != 0 || r.flashFailure != "" {
+		t.Errorf("a device without bf16 gives %+v, %v", r, err)
+	}
+}
+
+func TestTheWidestHeadsOfFlashAttention(t *testing.T) {
+	for device, want := range map[string]int{
+		"Tesla T4": 0, "NVIDIA A100-SXM4-80GB": 128, "NVIDIA GeForce RTX 5090": 128, "NVIDIA H100 80GB HBM3": 256, "NVIDIA B200": 256,
+	} {
+		if got := (Choice{Kind: CUDA, Device: device}).NominalFlashWidth(); got != want {
+			t.Errorf("%s: %d, want %d", device, got, want)
+		}
+	}
 }
 
 func TestTheLineThatTellsMostIsFound(t *testing.T) {

@@ -1,6 +1,8 @@
 package backend
 
 import (
+	"math"
+
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
@@ -18,13 +20,28 @@ const (
 	flashLen     = 520
 	flashHeads   = 4
 	flashKVHeads = 2
-	flashWidth   = 64
+	narrowHead   = 64
 )
+
+// testFlashAttention returns the largest head dimension that works on all devices. Wide heads have kernels of their own, and if only
+// those fail, the usual ones are still used.
+func (b *Backend) testFlashAttention() (width int, _ error) {
+	width = max(flash.UsualWidth, b.choice.NominalFlashWidth())
+	for _, device := range b.Devices() {
+		if err := tryFlashAttention(device.Compute(), narrowHead); err != nil {
+			return 0, err
+		}
+		if width > flash.UsualWidth && tryFlashAttention(device.Compute(), width) != nil {
+			width = flash.UsualWidth
+		}
+	}
+	return width, nil
+}
 
 // tryFlashAttention tests flash attention and its gradients. They must give the same bits in every run, and be close
 // to the results of plain attention in float32.
-func tryFlashAttention(b compute.Backend) error {
-	fused, plain, err := runAttentions(b)
+func tryFlashAttention(b compute.Backend, width int) error {
+	fused, plain, err := runAttentions(b, width)
 	if err != nil {
 		return err
 	}
@@ -32,11 +49,12 @@ func tryFlashAttention(b compute.Backend) error {
 	return err
 }
 
-func runAttentions(b compute.Backend) (fused, plain [][]probeOutput, err error) {
-	if plain, err = runGraph(b, 1, withGradients(plainAttention), flashInputs, flashOutputs); err != nil {
+func runAttentions(b compute.Backend, width int) (fused, plain [][]probeOutput, err error) {
+	inputs := func() []any { return flashInputs(width) }
+	if plain, err = runGraph(b, 1, withGradients(plainAttention), inputs, flashOutputs); err != nil {
 		return nil, nil, err
 	}
-	fused, err = runGraph(b, probeRuns, withGradients(flashAttention), flashInputs, flashOutputs)
+	fused, err = runGraph(b, probeRuns, withGradients(flashAttention), inputs, flashOutputs)
 	return fused, plain, err
 }
 
@@ -64,22 +82,24 @@ func plainAttention(q, k, v *Node, scale float64) *Node {
 // sum(y*dy) with respect to q, k and v.
 func withGradients(attention func(q, k, v *Node, scale float64) *Node) func(q, k, v, dy *Node) []*Node {
 	return func(q, k, v, dy *Node) []*Node {
-		heads := func(x *Node) *Node { return onlyTokens(Reshape(x, flashRows, -1, flashLen, flashWidth)) }
-		y := onlyTokens(attention(heads(q), heads(k), heads(v), 0.25))
+		width := q.Shape().Dim(1)
+		heads := func(x *Node) *Node { return onlyTokens(Reshape(x, flashRows, -1, flashLen, width)) }
+
+		y := onlyTokens(attention(heads(q), heads(k), heads(v), 2/math.Sqrt(float64(width))))
 		return append([]*Node{y}, autodiff.Gradient(ReduceAllSum(Mul(y, heads(dy))), q, k, v)...)
 	}
 }
 
-func flashInputs() []any {
+func flashInputs(width int) []any {
 	const (
 		queries = flashRows * flashHeads * flashLen
 		keys    = flashRows * flashKVHeads * flashLen
 	)
 	return []any{
-		ramp(queries, flashWidth, 1),   // q
-		ramp(keys, flashWidth, 0.8),    // k
-		ramp(keys, flashWidth, 2),      // v
-		ramp(queries, flashWidth, 0.5), // dy
+		ramp(queries, width, 1),   // q
+		ramp(keys, width, 0.8),    // k
+		ramp(keys, width, 2),      // v
+		ramp(queries, width, 0.5), // dy
 	}
 }
 

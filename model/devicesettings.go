@@ -2,6 +2,7 @@ package model
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"carillon/backend"
@@ -37,26 +38,53 @@ func (s Settings) DeviceSettings() job.DeviceSettings {
 // The result can change bits, so it depends only on the job and on the kind of device, and never on the number of devices or on
 // their free memory. On the host, it is float32 without gradient checkpointing.
 func (s Settings) ForBackend(c backend.Choice, recorded *job.DeviceSettings) (_ Settings, err error) {
-	if recorded != nil && backend.IsDevice(c.Kind) && (c.HasBF16() || !recorded.BF16) {
+	if !backend.IsDevice(c.Kind) || (recorded != nil && recorded.BF16 && !c.HasBF16()) {
+		recorded = nil
+	}
+
+	hasFlash, err := s.flashAttentionOn(c, recorded)
+	if err != nil {
+		return s, err
+	}
+
+	if recorded != nil {
 		s.DeviceDefaults = *recorded
-		s.DeviceDefaults.FlashAttention = recorded.FlashAttention && c.HasFlashAttention()
+		s.DeviceDefaults.FlashAttention = hasFlash
 		return s, nil
 	}
 
-	s.DeviceDefaults = job.DeviceSettings{BF16: c.HasBF16() && !s.Mixed}
-	if c.HasFlashAttention() && s.spec().WantsFlashAttention(nil) {
-		facts, err := inspectWith(s, c.Kind, func(*Session) error { return nil })
-		if err != nil {
-			return s, err
-		}
-		s.DeviceDefaults.FlashAttention = facts.FlashObstacle == ""
-	}
-
+	s.DeviceDefaults = job.DeviceSettings{BF16: c.HasBF16() && !s.Mixed, FlashAttention: hasFlash}
 	if s.GradientCheckpointing == nil && c.NominalMemory > 0 {
 		usable := int64(backend.UsableMemory(float64(c.NominalMemory)))
 		s.DeviceDefaults.GradientCheckpointingFrom, err = s.shortestOffloadedLength(c.Kind, usable)
 	}
 	return s, err
+}
+
+// flashAttentionOn reports whether a job gets flash attention on a backend. It returns an error if the recipe asks for it in vain.
+func (s Settings) flashAttentionOn(c backend.Choice, recorded *job.DeviceSettings) (bool, error) {
+	if !c.HasFlashAttention() || !(s.NeedsFlashAttention() || s.spec().WantsFlashAttention(recorded)) {
+		return false, nil
+	}
+
+	facts, err := inspectWith(s, c.Kind, func(*Session) error { return nil })
+	if err != nil {
+		return false, err
+	}
+
+	obstacle := facts.FlashObstacleOn(c)
+	if obstacle != "" && s.NeedsFlashAttention() {
+		return false, job.BadInput(fmt.Errorf("flash_attention is true, but %s; set it to false", obstacle))
+	}
+	return obstacle == "", nil
+}
+
+// FlashObstacleOn says why the job cannot use the flash attention that a backend has, or returns "".
+func (f Facts) FlashObstacleOn(c backend.Choice) string {
+	if f.FlashObstacle == "" && f.FlashWidth > c.FlashWidth {
+		return fmt.Sprintf("the model's heads are %d wide, and it takes up to %d on this GPU", f.FlashWidth, c.FlashWidth)
+	}
+	return f.FlashObstacle
 }
 
 // shortestOffloadedLength returns the padded length from which a step does not fit into one device, job.AllLengths if

@@ -61,8 +61,9 @@ func TestUnsetKeysFollowTheKindOfDevice(t *testing.T) {
 }
 
 func TestFlashAttentionFollowsTheDevicesTest(t *testing.T) {
-	passed := backend.Choice{Kind: backend.CUDA, Capability: 9, FlashPassed: true}
-	failed := backend.Choice{Kind: backend.CUDA, Capability: 9}
+	passed := backend.Choice{Kind: backend.CUDA, FlashWidth: 128}
+	failed := backend.Choice{Kind: backend.CUDA}
+	narrow := backend.Choice{Kind: backend.CUDA, FlashWidth: 4}
 	with := &job.DeviceSettings{BF16: true, FlashAttention: true}
 	without := &job.DeviceSettings{BF16: true}
 
@@ -75,6 +76,7 @@ func TestFlashAttentionFollowsTheDevicesTest(t *testing.T) {
 	}{
 		"a new job":           {on: passed, method: "full", tokens: 512, want: true},
 		"it fails":            {on: failed, method: "full", tokens: 512},
+		"wide heads":          {on: narrow, method: "full", tokens: 512},
 		"short lanes":         {on: passed, method: "full", tokens: 256},
 		"prefix tuning":       {on: passed, method: "prefix", tokens: 512},
 		"resumed":             {on: passed, method: "full", tokens: 512, recorded: with, want: true},

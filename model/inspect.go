@@ -28,6 +28,7 @@ type Facts struct {
 	VirtualTokens int       // the number of positions that prompt tuning or prefix tuning occupies
 	Memory        Memory    // the memory that a gradient needs
 	FlashObstacle string    // why the model or the method cannot use flash attention, or ""
+	FlashWidth    int       // the head dimension that flash attention would get
 	HeadNote      string    // a message about what happens to the base model's task head, or ""
 	NewPooler     bool      // whether the task needs a pooler layer, such as BERT's, that the model's files lack
 
@@ -265,6 +266,7 @@ func (f *Facts) declare(m *Model, settings Settings, fn func(*Session) error) er
 	f.HeadNote = task.headNote(m.arch, job.MethodNamed(settings.Method))
 	f.NewPooler = m.missingPooler(o.decls) != nil
 	f.FlashObstacle = o.params.FlashObstacle()
+	f.FlashWidth = o.params.FlashWidth()
 
 	s := m.newSession(method, task, o)
 	if err := s.addTerms(settings); err != nil {

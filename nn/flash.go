@@ -1,16 +1,18 @@
 package nn
 
-import "fmt"
+import (
+	"fmt"
+
+	"carillon/internal/flash"
+)
 
 // flashState records whether a graph should use flash attention, and whether it can.
 type flashState struct {
 	on       bool   // whether UseFlashAttention was called
 	asked    bool   // whether the graph has a decoder-only model's self-attention
+	width    int    // the largest dimension of its heads
 	obstacle string // why flash attention cannot be used, or ""
 }
-
-// maxFlashWidth is the largest head dimension that cuDNN's flash attention supports on every GPU on which it runs.
-const maxFlashWidth = 128
 
 // UseFlashAttention makes SelfAttention use flash attention where it can.
 func (p Params) UseFlashAttention() Params {
@@ -26,6 +28,9 @@ func (p Params) FlashObstacle() string {
 	return p.b.flash.obstacle
 }
 
+// FlashWidth returns the largest head dimension that flash attention would get in the graph so far.
+func (p Params) FlashWidth() int { return p.b.flash.width }
+
 // checkFlash records whether a self-attention with heads of the given width could use flash attention.
 func (p Params) checkFlash(sc Scores, width int) {
 	if !sc.Causal || sc.Bias != nil {
@@ -34,14 +39,15 @@ func (p Params) checkFlash(sc Scores, width int) {
 
 	state := &p.b.flash
 	state.asked = true
+	state.width = max(state.width, width)
 
 	switch {
 	case p.b.added != nil:
 		state.obstacle = "it takes no extra keys, which method prefix adds"
 	case sc.Cap != 0:
 		state.obstacle = "it cannot cap the scores, as this model does"
-	case width%8 != 0 || width > maxFlashWidth:
-		state.obstacle = fmt.Sprintf("the model's heads are %d wide, and it takes multiples of 8 up to %d", width, maxFlashWidth)
+	case width%8 != 0 || width > flash.MaxWidth:
+		state.obstacle = fmt.Sprintf("the model's heads are %d wide, and it takes multiples of 8 up to %d", width, flash.MaxWidth)
 	}
 }
 

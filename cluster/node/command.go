@@ -114,7 +114,7 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	flags.StringVar(&cfg.Backend.CacheDir, "plugins", "", "directory for the backend's plugins")
 	flags.BoolVar(&cfg.Backend.Offline, "offline", false, "never download a plugin")
 	flags.BoolVar(&cfg.Backend.Tried, "tried", false, "the parent process has tested the device already")
-	flags.BoolVar(&cfg.Backend.FlashPassed, "flash-passed", false, "flash attention has passed that test too")
+	flags.IntVar(&cfg.Backend.FlashWidth, "flash-width", 0, "the largest head dimension with which flash attention has passed that test")
 
 	flags.Func("drill", "a drill for this node; may be repeated", func(s string) error {
 		d, err := job.ParseDrills(s)

@@ -69,7 +69,7 @@ var (
 		applies: func(j setup) bool {
 			m := j.memoryPlan
 			isTurnedOff := m.FlashAttention != nil && !*m.FlashAttention
-			return isTurnedOff && j.backend.HasBF16() && m.DeviceSettings().BF16 && m.Base.FlashObstacle == "" && m.Kind != backend.TPU
+			return isTurnedOff && m.DeviceSettings().BF16 && j.backend.NominalFlashWidth() > 0 && j.flashObstacle() == ""
 		},
 		enable: func(m *memory.Plan) { m.FlashAttention = new(true) },
 	}
@@ -218,11 +218,18 @@ func (j setup) kernelAdvice() string {
 // attentionNote says why a decoder lacks the flash attention that its GPU has.
 func (j setup) attentionNote() string {
 	p := j.plan
-	isWanted := j.backend.Kind != backend.TPU && j.backend.HasBF16() && p.Spec.WantsFlashAttention(p.DeviceSettings)
-	if !isWanted || !model.Traits(p.Spec.BaseModel).Causal || p.Base.FlashObstacle == "" {
+	isWanted := j.backend.NominalFlashWidth() > 0 && p.Spec.WantsFlashAttention(p.DeviceSettings)
+	if !isWanted || !model.Traits(p.Spec.BaseModel).Causal || j.flashObstacle() == "" {
 		return ""
 	}
-	return "the job has no flash attention, because " + p.Base.FlashObstacle
+	return "the job has no flash attention, because " + j.flashObstacle()
+}
+
+// flashObstacle is model.Facts.FlashObstacleOn, also for a GPU that has not tested flash attention.
+func (j setup) flashObstacle() string {
+	c := j.backend
+	c.FlashWidth = cmp.Or(c.FlashWidth, c.NominalFlashWidth())
+	return j.plan.Base.FlashObstacleOn(c)
 }
 
 // betterMachines holds the advice for each resource that can be the bottleneck of a step.

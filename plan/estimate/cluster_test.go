@@ -12,7 +12,7 @@ import (
 // The weights fit only if they are spread, which an L4 cannot do.
 func TestAClusterJudgesAnUnknownGPUByItsCapability(t *testing.T) {
 	testtool.Long(t)
-	p := llama70B.plan(t, "batch_size=8", "length_buckets=2048")
+	p := llama70B.filling(2048).plan(t, "batch_size=8")
 
 	for capability, want := range map[float64]bool{9.0: false, 8.9: true} {
 		gpus := api.Accelerators{Count: 8, Memory: 75e9, NominalMemory: 80e9, HostCores: 96, Capability: capability}

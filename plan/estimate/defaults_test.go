@@ -72,6 +72,14 @@ var (
 		text: func(u float64) (int, int) { return 1500, 150 + int(300*u) }}
 )
 
+// filling returns the workload with texts that all have the given number of tokens.
+func (w workload) filling(tokens int) workload {
+	w.record = turnRecord
+	w.records = 1000
+	w.text = func(float64) (int, int) { return 0, tokens - 2 }
+	return w
+}
+
 func (w workload) plan(t *testing.T, set ...string) *plan.Plan {
 	random := rand.New(rand.NewPCG(1, 2))
 
@@ -207,9 +215,7 @@ func TestTheTableOfLargeJobs(t *testing.T) {
 	table := largeJobsHead
 	for _, j := range jobs {
 		j.machines.Link = 25e9
-		j.record = turnRecord
-		j.text = func(float64) (int, int) { return 0, 2046 }
-		p := j.plan(t, "method="+j.method, fmt.Sprint("batch_size=", j.rows), "sequence_len=2048")
+		p := j.filling(2048).plan(t, "method="+j.method, fmt.Sprint("batch_size=", j.rows))
 		e := estimate(t, p, j.machines)
 
 		cells := []string{
@@ -283,8 +289,8 @@ func TestLongRowsGetGradientCheckpointing(t *testing.T) {
 	testtool.Long(t)
 	m := machinesOf(t, 1, "RTX4090", 8)
 
-	byDefault := estimate(t, llama8B.plan(t, "batch_size=8", "length_buckets=2048"), m)
-	without := estimate(t, llama8B.plan(t, "batch_size=8", "length_buckets=2048", "gradient_checkpointing=false"), m)
+	byDefault := estimate(t, llama8B.filling(2048).plan(t, "batch_size=8"), m)
+	without := estimate(t, llama8B.filling(2048).plan(t, "batch_size=8", "gradient_checkpointing=false"), m)
 	checkNear(t, "bytes copied", byDefault.Step.Copied, 0.76e9, 0.02)
 	checkNear(t, "bytes copied without gradient checkpointing", without.Step.Copied, 8*5.8e9, 0.2)
 
@@ -360,7 +366,7 @@ func TestTheGPUsOfAMachineShareTheState(t *testing.T) {
 
 func TestTheGPUsOfAMachineShareTheFrozenWeights(t *testing.T) {
 	testtool.Long(t)
-	p := llama70B.plan(t, "batch_size=32", "length_buckets=2048")
+	p := llama70B.filling(2048).plan(t, "batch_size=32")
 
 	e := estimate(t, p, machinesOf(t, 1, "8xH100", 96))
 	t.Logf("%v", e)
@@ -375,16 +381,14 @@ func TestTheGPUsOfAMachineShareTheFrozenWeights(t *testing.T) {
 
 func TestAnAdapterAccumulatesItsGradients(t *testing.T) {
 	testtool.Long(t)
-	rows := func(length string) []string {
-		return []string{"batch_size=128", "lanes=128", "length_buckets=" + length, "padding_free=false"}
-	}
+	lanes := []string{"batch_size=128", "lanes=128", "sequence_len=4096"}
 
-	e := estimate(t, llama8B.plan(t, append(rows("4096"), "lora.r=32")...), machinesOf(t, 1, "H100", 16))
+	e := estimate(t, llama8B.filling(4096).plan(t, append(lanes, "lora.r=32")...), machinesOf(t, 1, "H100", 16))
 	if bytes := e.Memory.Node.Device(); bytes > 70e9 || e.Step.Offloaded > 0 {
 		t.Errorf("8B needs %d bytes on the GPU, and offloads %.0f", bytes, e.Step.Offloaded)
 	}
 
-	p := llama70B.plan(t, rows("2048")...)
+	p := llama70B.filling(2048).plan(t, lanes...)
 	two := estimate(t, p, machinesOf(t, 2, "8xH100", 96))
 	one := estimate(t, p, machinesOf(t, 1, "8xH100", 96))
 	if bytes, ratio := two.Memory.Lost.Host(), one.Step.Seconds()/two.Step.Seconds(); bytes > 200e9 || ratio > 2.2 {
@@ -397,7 +401,7 @@ func TestAnAdapterAccumulatesItsGradients(t *testing.T) {
 
 func TestAMillionTokensOfFullFineTuningFitOneMachine(t *testing.T) {
 	testtool.Long(t)
-	p := llama8B.plan(t, "method=full", "batch_size=512", "lanes=128", "length_buckets=2048", "padding_free=false", "flash_attention=true")
+	p := llama8B.filling(2048).plan(t, "method=full", "batch_size=512", "lanes=128")
 
 	if bytes := estimate(t, p, machinesOf(t, 1, "8xH100", 96)).Memory.Node.Host(); bytes > 170e9 {
 		t.Errorf("the host needs %d bytes", bytes)
@@ -408,11 +412,11 @@ func TestAJobThatFitsOnlyWithAllMachinesGetsAWarning(t *testing.T) {
 	testtool.Long(t)
 	m := machinesOf(t, 2, "8xH100", 96)
 
-	p := llama8B.plan(t, "method=full", "batch_size=768", "sequence_len=2048")
+	p := llama8B.filling(2048).plan(t, "method=full", "batch_size=768")
 	e := estimate(t, p, m)
 	checkWarns(t, e.Warnings, "if 1 node fails, the job no longer fits into the devices")
-	if table := e.Memory.Table(); !strings.Contains(table, "activations of 48 x 2048 tokens") {
-		t.Errorf("each GPU has 48 rows, and the table is\n%s", table)
+	if table := e.Memory.Table(); !strings.Contains(table, "activations of 12 x 8192 tokens") {
+		t.Errorf("each GPU has 12 lanes of four texts, and the table is\n%s", table)
 	}
 
 	m.Memory = e.Memory.Node.Host() + 1e9

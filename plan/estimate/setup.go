@@ -42,8 +42,9 @@ func newSetup(p *plan.Plan, m steptime.Machines) (setup, error) {
 		Device:        m.Device.Name,
 		Memory:        int64(backend.UsableMemory(m.Device.Memory)),
 		NominalMemory: int64(m.Device.Memory),
-		FlashPassed:   m.Device.Kind == backend.CUDA,
 	}
+	c.FlashWidth = c.NominalFlashWidth()
+
 	planned, err := memoryPlanOn(p, m, c)
 	if err != nil {
 		return setup{}, err

@@ -319,18 +319,39 @@ class Evaluation {
     forEachIndex(y.size, [&](Index index) { y[index] = applyPointwise(mode, x[index], b[index], t[index]); });
   }
 
+  // overriddenSizes returns the size of one of a matmul's dimensions for each of the batches, as attention with lengths gives it.
+  std::vector<s64> overriddenSizes(const Descriptor &operation, int attribute, s64 batches, s64 size) {
+    std::vector<s64> sizes(batches, size);
+    if (operation.parts.contains(attribute)) {
+      Tensor overrides = input(operation.part(attribute));
+      for (s64 batch = 0; batch < batches; batch++) {
+        sizes[batch] = std::min(size, static_cast<s64>(overrides[{batch, 0, 0, 0}]));
+      }
+    }
+    return sizes;
+  }
+
+  // Beyond the overridden sizes, a result in the device's memory is undefined, so it gets NaN.
   void matmul(const Descriptor &operation) {
     Tensor a = input(operation.part(OPERATION_MATMUL_ADESC));
     Tensor b = input(operation.part(OPERATION_MATMUL_BDESC));
-    Tensor c = output(operation, 0);
+    Tensor c = output(operation, resultOf(operation).value(TENSOR_IS_VIRTUAL) ? 0 : NAN);
+
+    std::vector<s64> rows = overriddenSizes(operation, OPERATION_MATMUL_GEMM_M_OVERRIDE_DESC, c.size[0], c.size[2]);
+    std::vector<s64> columns = overriddenSizes(operation, OPERATION_MATMUL_GEMM_N_OVERRIDE_DESC, c.size[0], c.size[3]);
+    std::vector<s64> terms = overriddenSizes(operation, OPERATION_MATMUL_GEMM_K_OVERRIDE_DESC, c.size[0], a.size[3]);
 
     forEachIndex(c.size, [&](Index index) {
       auto [batch, head, row, column] = index;
+      if (row >= rows[batch] || column >= columns[batch]) {
+        return;
+      }
+
       const float *left = &a[{batch, head, row, 0}];
       const float *right = &b[{batch, head, 0, column}];
 
       float sum = 0;
-      for (s64 k = 0; k < a.size[3]; k++) {
+      for (s64 k = 0; k < terms[batch]; k++) {
         sum = std::fma(left[k * a.step[3]], right[k * b.step[2]], sum);
       }
       c[index] = sum;

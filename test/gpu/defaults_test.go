@@ -64,8 +64,8 @@ func TestGradientCheckpointingFollowsTheSizeOfTheFirstGPU(t *testing.T) {
 	begin(t)
 	needEmulator(t)
 
-	j := offloadedJob(t, 32, "micro_batch_size=8", "length_buckets=[32,512]")
-	recomputing := job.DeviceSettings{BF16: true, GradientCheckpointingFrom: 512}
+	j := offloadedJob(t, 32, "micro_batch_size=8", "packed_lengths=[256,4096]")
+	recomputing := job.DeviceSettings{BF16: true, GradientCheckpointingFrom: 4096}
 
 	small := newMachine(t, "l4", "CUDAEMU_MIB=1024", skipLargeKernels).train(j)
 	checkDeviceSettings(t, small, recomputing)

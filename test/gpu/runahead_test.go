@@ -36,7 +36,7 @@ func TestMoreLanesThanFitHaveOneHash(t *testing.T) {
 	// Four lanes need more than this pool. It is below the prediction, which has a margin for cuBLAS, so it needs --force.
 	const pool = 16 << 20
 	config := tiny("llama", oneKeyHead, `"intermediate_size": 1030, "num_hidden_layers": 8`)
-	j := newJob(t, config, tasks.CausalLM, "lanes=12", "lora.r=2", "gradient_checkpointing=false", "length_buckets=64", "max_steps=4")
+	j := newJob(t, config, tasks.CausalLM, "lanes=12", "lora.r=2", "gradient_checkpointing=false", "packed_lengths=128", "max_steps=4")
 	want := newMachine(t, "l4").withSmallBuckets().train(j)
 
 	for _, gpus := range []string{"l4", "l4,l4", "l4,l4,l4"} {

@@ -97,7 +97,7 @@ var trainingCases = []trainingCase{
 		task: tasks.CausalLM, method: "full", set: "sample_packing=true length_buckets=[32]", generate: greedy},
 	// The rows of this case get blockwise attention. The window keeps the work of an emulated GPU small.
 	{gpu: "a100", config: tiny("mistral", oneKeyHead, window, `"max_position_embeddings": 2048`), task: tasks.CausalLM, method: "lora",
-		set:    "sample_packing=true length_buckets=[1040] lanes=1 micro_batch_size=1",
+		set:    "sample_packing=true length_buckets=[1040] flash_attention=false lanes=1 micro_batch_size=1",
 		record: `{"prompt": "# is", "completion": "` + strings.Repeat(" no ?", 20) + `"}`},
 
 	{gpu: "l4", config: multimodal("mistral3", tiny("ministral3", oneKeyHead)), task: tasks.CausalLM, method: "feature"},

@@ -33,7 +33,7 @@ func randomLlama(t *testing.T, width, hidden, layers int, set ...string) job.Spe
 
 	keys := []string{
 		"base_model=" + dir, "method=full", "reinit_weights=true", "bf16=true", "flash_attention=true", "sequence_len=64",
-		"length_buckets=64", "lanes=3", "max_steps=3", "warmup_steps=0", "val_set_size=0", "learning_rate=1e-4",
+		"packed_lengths=128", "lanes=3", "max_steps=3", "warmup_steps=0", "val_set_size=0", "learning_rate=1e-4",
 	}
 	return spec(t, append(keys, set...)...)
 }
@@ -66,7 +66,7 @@ func TestOffloadingChangesNoBit_XLA(t *testing.T) {
 	base := checkSmallDevices(t, randomLlama(t, 1024, 1536, 8), all, 80e6, block)
 	if *fakeGPU {
 		lora := spec(t, "base_model="+base, "bf16=true", "flash_attention=true", "sequence_len=64", "lanes=3", "max_steps=3",
-			"length_buckets=64", "val_set_size=0", "lora.target_modules=all-linear")
+			"packed_lengths=128", "val_set_size=0", "lora.target_modules=all-linear")
 		checkSmallDevices(t, lora, all, 40e6, block)
 	}
 }
