@@ -168,7 +168,8 @@ func (s *rowSet) summarize(ctx context.Context, t *exampleTokenizer) (rowSummary
 	b.finish()
 	c.Counts.setLengths(c.lengths)
 	c.Counts.ModelWarnings = slices.Concat(
-		unknown.warnings(), dropped.warnings(), whitespace.warnings(), templateWarnings(c.Counts), calls.warnings(t.chat), unread.warnings())
+		unknown.warnings(), dropped.warnings(), whitespace.warnings(), templateWarnings(c.Counts),
+		calls.warnings(t.chat), unread.warnings())
 	return c.rowSummary, c.err
 }
 

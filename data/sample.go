@@ -34,7 +34,12 @@ func (c *rowCounter) addToSample(x shard.Example) {
 		return
 	}
 
-	c.Sample[at] = shard.Example{Tokens: slices.Clone(x.Tokens), Labels: slices.Clone(x.Labels), Starts: slices.Clone(x.Starts), Group: x.Group}
+	c.Sample[at] = shard.Example{
+		Tokens: slices.Clone(x.Tokens),
+		Labels: slices.Clone(x.Labels),
+		Starts: slices.Clone(x.Starts),
+		Group:  x.Group,
+	}
 }
 
 // Sample returns what the model reads of some training rows. A replayed dataset has the share of them that it has of an epoch.

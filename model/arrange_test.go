@@ -153,7 +153,7 @@ func TestListsOfEveryFamily(t *testing.T) {
 			open[name] = func(t *testing.T, be *backend.Backend) *Model { return openFamily(t, be, name, "config.json").Model }
 		}
 	}
-	for _, name := range []string{"gpt2", "llama", "mistral", "qwen2", "qwen3", "bert-mlm", "roberta-cls", "distilbert-cls", "t5", "t5-v1_1"} {
+	for _, name := range strings.Fields("gpt2 llama mistral qwen2 qwen3 bert-mlm roberta-cls distilbert-cls t5 t5-v1_1") {
 		open[name] = func(t *testing.T, be *backend.Backend) *Model { return openModel(t, be, name) }
 	}
 

@@ -355,7 +355,8 @@ func TestDevicesShareTheHostsWork(t *testing.T) {
 	check(t, os.RemoveAll(dir))
 	second, err := models[1].NewSessionBeside(first, spec)
 	check(t, err)
-	if sums, errs := Fingerprints([]*Session{first, second}, []layout.Shape{first.shapeOf(2, 4, 0)}, 1, 1); errors.Join(errs...) != nil || sums[0] != sums[1] {
+	sums, errs := Fingerprints([]*Session{first, second}, []layout.Shape{first.shapeOf(2, 4, 0)}, 1, 1)
+	if errors.Join(errs...) != nil || sums[0] != sums[1] {
 		t.Errorf("fingerprints %x, errors %v", sums, errs)
 	}
 }

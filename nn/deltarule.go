@@ -30,7 +30,13 @@ func (r DeltaRule) Apply(p Params, s Sequence) (y *Node) {
 	// In a list, shared tokens do not lie before the rest of each text.
 	if s.isShared() {
 		return s.throughSlots(func(_ int, c slots) *Node {
-			inSlots := DeltaRule{Q: c.queries(r.Q), K: c.context(r.K), V: c.context(r.V), Decay: c.context(r.Decay), Beta: c.context(r.Beta)}
+			inSlots := DeltaRule{
+				Q:     c.queries(r.Q),
+				K:     c.context(r.K),
+				V:     c.context(r.V),
+				Decay: c.context(r.Decay),
+				Beta:  c.context(r.Beta),
+			}
 			return inSlots.Apply(p, c.rows)
 		})
 	}

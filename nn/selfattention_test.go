@@ -84,7 +84,8 @@ func TestAttentionSeesOnlyItsOwnText(t *testing.T) {
 
 				add(func(own func(*Node) *Node) *Node {
 					n := own(q).Shape().Dim(2)
-					alone := sequenceOf(g, layout.Shape{Rows: 1, Size: layout.Size{Tokens: n}, Texts: 1}.Pass([]layout.Text{textOf(0, n, 0)}))
+					row := layout.Shape{Rows: 1, Size: layout.Size{Tokens: n}, Texts: 1}
+					alone := sequenceOf(g, row.Pass([]layout.Text{textOf(0, n, 0)}))
 					keys, values := withPrefix(p, own(k), own(v))
 					return tt.attention(own(q), keys, values, tt.selfBias(p, alone, n, tt.prefix+n))
 				})
@@ -108,7 +109,8 @@ func TestAttentionSeesOnlyItsOwnText(t *testing.T) {
 
 				isNear := func(a, b float32) bool { return math.Abs(float64(a-b)) < 3e-5 }
 				if !slices.EqualFunc(got, want, isNear) || slices.Max(want) < 0.1 {
-					t.Errorf("%s attention has another %s", []string{"dense", "blockwise", "slot"}[i/4], []string{"y", "dq", "dk", "dv"}[i%4])
+					t.Errorf("%s attention has another %s", []string{"dense", "blockwise", "slot"}[i/4],
+						[]string{"y", "dq", "dk", "dv"}[i%4])
 				}
 			}
 		})

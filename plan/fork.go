@@ -207,6 +207,10 @@ func (p *Plan) noteFork(f run.Fork) {
 			s.LearningRateAt(f.Step, steps), f.Step+1, before.LearningRateAt(f.Step-1, before.TotalSteps(p.parent.Lineage.EpochRows)),
 			s.LearningRateAt(steps-1, steps), steps))
 
+	if before.Layout.IsZero() {
+		p.notes = append(p.notes, "an earlier release began the parent, so the fork has other lanes and other bits, even without a change")
+	}
+
 	isStale := func(step uint64) bool { return step > f.Step && s.Skips(step) }
 	if (f.OtherData || s.BatchSize != before.BatchSize) && slices.ContainsFunc(before.SkipSteps, isStale) {
 		past := slices.DeleteFunc(append([]uint64{}, s.SkipSteps...), func(step uint64) bool { return step > f.Step })

@@ -145,7 +145,8 @@ func TestMaskingFollowsThePosition(t *testing.T) {
 			for row, x := range narrow.picks {
 				at := 202 * slices.Index(wide.picks, x)
 				own := 202 * row
-				if !slices.Equal(wide.Tokens[at:][:202], narrow.Tokens[own:][:202]) || !slices.Equal(wide.Labels[at:][:202], narrow.Labels[own:][:202]) {
+				if !slices.Equal(wide.Tokens[at:][:202], narrow.Tokens[own:][:202]) ||
+					!slices.Equal(wide.Labels[at:][:202], narrow.Labels[own:][:202]) {
 					t.Errorf("step %d: lane %d masks other tokens than the same rows of a single lane", step, lane)
 				}
 			}

@@ -26,7 +26,8 @@ func WithCapability(c compute.Capabilities) compute.Capabilities {
 // Attention computes causal self-attention with cuDNN, in bfloat16 (Dao et al., 2022, https://arxiv.org/abs/2205.14135).
 // q is [B, H, T, hd], and k and v are [B, KV, T, hd], for B rows, H query heads, KV key/value heads, T tokens and a head
 // dimension of hd. lengths (int32 [B]) may be nil, or give each row's number of tokens, at least 1. cuDNN then skips the rest of the row,
-// where the result and the gradients are undefined. Long rows run a part of their heads at a time, which bounds the Workspace of the backward pass.
+// where the result and the gradients are undefined. Long rows run a part of their heads at a time, which bounds the Workspace of the
+// backward pass.
 //
 // The result has the type of q.
 //

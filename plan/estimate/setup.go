@@ -81,7 +81,7 @@ func checkHasStepTime(p *plan.Plan) error {
 // withCosts adds the costs of the lanes, if the device is known and the job's steps can be estimated.
 func (j setup) withCosts() (_ setup, err error) {
 	if j.Device.Name == "" || checkHasStepTime(j.plan) != nil {
-		return j, nil
+		return j, nil //nolint:nilerr // Such a job still gets the warnings that need no costs.
 	}
 
 	j.loads = j.plan.SimulateLanes(j.plan.Spec)

@@ -1,4 +1,5 @@
 """inputs.py DATA OUT: writes the datasets of make bench SUITE=jobs that are made from public data. DATA is as for make quality."""
+
 import csv
 import json
 import random
@@ -10,7 +11,7 @@ type Record = dict[str, str]
 
 
 def read(path: Path) -> list[Record]:
-    return [json.loads(line) for line in path.read_text().splitlines()]
+    return [json.loads(line) for line in path.read_bytes().splitlines()]
 
 
 def exchange(question: str, answer: str) -> list[Record]:

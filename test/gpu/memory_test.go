@@ -22,7 +22,7 @@ func offloadedJob(t *testing.T, layers int, set ...string) tinyJob {
 	config := tiny("llama", `"hidden_size": 128, "intermediate_size": 512, "num_attention_heads": 8`,
 		fmt.Sprint(`"num_hidden_layers": `, layers),
 		`"max_position_embeddings": 512, "initializer_range": 0.02`)
-	
+
 	j := newJob(t, config, tasks.CausalLM, "packed_lengths=512", "flash_attention=false", "max_steps=1", "lanes=1", "micro_batch_size=1")
 	return j.with(set...)
 }
@@ -141,7 +141,7 @@ func TestAJobThatBarelyFitsIsEvaluated(t *testing.T) {
 	begin(t)
 	needEmulator(t)
 
-	j := offloadedJob(t, 32, "val_set_size=4", "micro_batch_size=4", "packed_lengths=2048")
+	j := offloadedJob(t, 32, "val_set_size=4", "micro_batch_size=4", "packed_lengths=4096")
 	least, _ := predictMemory(t, j)
 
 	// On a GPU this small, Carillon uses two thirds of the memory that CUDA's context leaves.

@@ -349,7 +349,10 @@ func TestAnEarlierRunIsForked(t *testing.T) {
 
 	eachProject(t, func(t *testing.T, p *project) {
 		parent := p.openRun("lora")
-		p.run(onGo("train", "lora", "--fork", fmt.Sprint(parent.Steps), "--out", "fork")...)
+		_, said := p.run(onGo("train", "lora", "--fork", fmt.Sprint(parent.Steps), "--out", "fork")...)
+		if !strings.Contains(said, "other lanes and other bits") {
+			t.Errorf("the fork does not say that it has other bits:\n%s", said)
+		}
 
 		// A fork without a change is the same job, so its examples continue in their order.
 		checkCurve(t, p.curve("fork/metrics.jsonl"), p.curve("lora/metrics.jsonl"), p.curve("curves/lora.jsonl"), false)
