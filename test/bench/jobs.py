@@ -56,7 +56,7 @@ def train(job, out, whole, dropout):
     if spec.get("pooling", "none") != "none":  # Carillon's head does not read BERT's pooler, which is a tiny part of the work
         for name, parameter in model.named_parameters():
             parameter.requires_grad &= ".pooler." not in name
-    trainable = model.num_parameters(only_trainable=True)
+    trainable = sum(p.numel() for p in model.parameters() if p.requires_grad)
     if trainable != job["trainable"]:
         sys.exit(f"Trainer would train {trainable} parameters, and Carillon {job['trainable']}")
     collator = t.DataCollatorWithPadding(tokenizer) if spec["task_type"] == "seq_cls" else t.DataCollatorForSeq2Seq(tokenizer)
@@ -77,6 +77,7 @@ def load(spec):
             linear = (torch.nn.Linear, t.Conv1D)
             lora["target_modules"] = [path for path, layer in model.base_model.named_modules() if isinstance(layer, linear) and path != "lm_head"]
             lora["target_modules"] += ["head.dense"] if hasattr(model, "head") else []  # ModernBERT's pooler
+            lora["target_modules"] += ["vocab_transform"] if hasattr(model, "vocab_transform") else []  # in DistilBERT's masked LM
         model = peft.get_peft_model(model, peft.LoraConfig(task_type=PEFT_TASKS[spec["task_type"]], **lora))
     elif spec["method"] in ("prompt", "prefix"):
         config = peft.PromptTuningConfig if spec["method"] == "prompt" else peft.PrefixTuningConfig

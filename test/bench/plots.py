@@ -26,7 +26,7 @@ def numbers(cell):
 def new_panel(labels, unit):
     """Returns a panel with one row for each label, from top to bottom."""
     _, panel = pyplot.subplots(figsize=(8, 0.9 + 0.27 * len(labels)), layout="constrained")
-    panel.set_yticks(range(len(labels)), [label.replace("`", "") for label in labels])
+    panel.set_yticks(range(len(labels)), [label.replace("`", "").replace("\\", "") for label in labels])
     panel.set(xlabel=unit, ylim=(len(labels) - 0.4, -0.6))
     panel.spines[["top", "right"]].set_visible(False)
     return panel
