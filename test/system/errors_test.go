@@ -63,8 +63,8 @@ func TestDrillThatDoesNotFireIsAnError(t *testing.T) {
 func TestTooLargeJobIsRefused(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
-	r := newRun(t, spec(t, "micro_batch_size=65536", "lanes=64"), 64, "")
-	r.refused(t, "activations of 65536 x 32 tokens", "use ")
+	r := newRun(t, spec(t, "micro_batch_size=65536", "lanes=64", "neftune_noise_alpha=1"), 64, "")
+	r.refused(t, "activations of 1 x 1966080 tokens", "use ")
 	if logs(r.Spec.OutputDir) != "" {
 		t.Error("processes were started")
 	}
