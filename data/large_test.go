@@ -283,6 +283,16 @@ func TestTextsAndTokensStayOnDisk(t *testing.T) {
 		before := heapSize()
 		c, spec := planLayout(t, path, m, "sequence_len=16384")
 		tokenized := must(c.Tokenize(t.Context(), spec, m))
+
+		// The sample that the lanes are fitted to has a fixed size.
+		sample := tokenized.sets[0].Sample
+		if len(sample) > 256 {
+			t.Errorf("%s: the sample has %d rows", name, len(sample))
+		}
+		for _, x := range sample {
+			before += 4 * (cap(x.Tokens) + cap(x.Labels))
+		}
+
 		if held := heapSize() - before; held > len(content)/4 {
 			t.Errorf("%s: the heap holds %d bytes for a file of %d", name, held, len(content))
 		}

@@ -359,7 +359,7 @@ func TestAnEarlierRunIsForked(t *testing.T) {
 
 		fork := p.openRun("fork")
 		spec, _ := recipe.DecodeSpec(fork.Origin.Spec)
-		if change := fork.Lineage.Forks[0].Describe(); change != "no change" || !spec.Fork.InheritsBest() {
+		if change := fork.Lineage.Forks[0].Describe(); change != "other padding" || !spec.Fork.InheritsBest() {
 			t.Errorf("the fork has %s, and the parent's best checkpoint counts: %v", change, spec.Fork.InheritsBest())
 		}
 
