@@ -141,7 +141,7 @@ func TestAJobThatBarelyFitsIsEvaluated(t *testing.T) {
 	begin(t)
 	needEmulator(t)
 
-	j := offloadedJob(t, 32, "val_set_size=4", "micro_batch_size=4", "packed_lengths=4096")
+	j := offloadedJob(t, 32, "val_set_size=4", "micro_batch_size=4", "packed_lengths=8192")
 	least, _ := predictMemory(t, j)
 
 	// On a GPU this small, Carillon uses two thirds of the memory that CUDA's context leaves.
