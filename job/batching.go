@@ -50,5 +50,5 @@ func PaddedLength(n int) int {
 	return max(1, (n+step-1)/step) * step
 }
 
-// LongestBucket returns the length that the longest batches are padded to, in tokens. It is at most sequence_len.
+// LongestBucket returns the most tokens that an example may have. It is at most sequence_len.
 func (s Batching) LongestBucket() int { return slices.Max(s.LengthBuckets) }

@@ -44,7 +44,7 @@ func (s *Session) chunkSize(key programKey, u nn.Unit) int {
 		limit = deviceLogitsLimit
 	}
 
-	// The chunks add up the gradient of a trained head in a buffer of its size, which takes longer than a few more logits do.
+	// Chunks must sum a trained head's gradient in a buffer as large as the head. A few more logits cost less than that.
 	if isTrained := len(s.trainables.packsOf(u)) > 0; isTrained && 2*size > positions {
 		size = positions
 	}

@@ -1,9 +1,8 @@
 // Package groups computes one lane (micro-batch) of a task whose loss compares several rows, such as the chosen
 // and the rejected answer in DPO. The rows of one example form a group; see tasks.Groups.
 //
-// A lane reads its rows from the tokenized dataset or, for GRPO, samples and grades them. It runs the forward
-// pass of these rows to get the outputs y. The task's
-// objectives.GroupLoss then computes w = d loss / d y on the host. This package calls w the weights, because the
+// A lane reads its rows from the tokenized dataset or, for GRPO, samples and grades them. Their forward pass gives the outputs y.
+// The task's objectives.GroupLoss then computes w = d loss / d y on the host. This package calls w the weights, because the
 // backward pass differentiates the weighted sum w·y, which by the chain rule has the same gradient as the loss. With
 // in-batch negatives the loss needs the outputs of all lanes, so the caller gathers them between the two passes.
 //
