@@ -29,6 +29,7 @@ type fleet struct {
 	local        Local
 	program      string
 	setup        nodeSetup
+	ports        *subprocess.Ports
 	peers        []string // "NAME=RAFT_ADDRESS=NATS_ADDRESS" of each coordinator
 	natsURLs     []string // the URL of each coordinator's NATS server
 	coordinators []*process
@@ -41,15 +42,15 @@ func newFleet(t *training, l Local, setup nodeSetup) (*fleet, error) {
 	if err != nil {
 		return nil, err
 	}
-	ports, err := subprocess.FreePorts(2 * l.coordinators())
+	ports, err := subprocess.ReservePorts(2 * l.coordinators())
 	if err != nil {
 		return nil, err
 	}
 
-	f := &fleet{t: t, local: l, program: program, setup: setup}
-	for i := range len(ports) / 2 {
-		raftAddr := ports[2*i]
-		natsAddr := ports[2*i+1]
+	f := &fleet{t: t, local: l, program: program, setup: setup, ports: ports}
+	for i := range len(ports.Addrs) / 2 {
+		raftAddr := ports.Addrs[2*i]
+		natsAddr := ports.Addrs[2*i+1]
 		f.natsURLs = append(f.natsURLs, "nats://"+natsAddr)
 		f.peers = append(f.peers, fmt.Sprintf("c%d=%s=%s", i+1, raftAddr, natsAddr))
 	}

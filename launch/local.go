@@ -51,6 +51,7 @@ func (l Local) train(ctx context.Context, t *training) error {
 	if err != nil {
 		return err
 	}
+	defer f.ports.Release()
 
 	if err := t.beginWithStore(ctx); err != nil {
 		return err

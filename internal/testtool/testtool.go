@@ -157,12 +157,14 @@ func NamesIn(t testing.TB, dir string) (names []string) {
 	return names
 }
 
-// FreePorts returns n loopback addresses with free, consecutive ports.
+// FreePorts returns n loopback addresses with free, consecutive ports. No other test gets them until this one ends.
 func FreePorts(t testing.TB, n int) []string {
 	t.Helper()
-	addrs, err := subprocess.FreePorts(n)
+	ports, err := subprocess.ReservePorts(n)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return addrs
+
+	t.Cleanup(ports.Release)
+	return ports.Addrs
 }
