@@ -127,7 +127,7 @@ func (b *Backend) fakeGPU(o Options) (*Backend, error) {
 	}
 	c := Choice{
 		Kind:       FakeGPU,
-		FlashWidth: flash.UsualWidth,
+		FlashWidth: flash.MaxWidth,
 		Name:       fmt.Sprint(FakeGPU, ":", o.fakeGPUs),
 		Threads:    b.choice.Threads,
 		Memory:     o.Memory,

@@ -117,7 +117,7 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 		if hasGPUs && c.Memory > 0 {
 			offloadOptions.Allocator = deviceClient.allocatorOf(devices[index])
 		}
-		return be
+		return windowed{Backend: be}
 	}), nil
 }
 
@@ -144,11 +144,12 @@ func Absent() compute.Backend {
 	*field[int](be, "numDevices") = 1
 	*field[compute.Capabilities](be, "capabilities") = xla.Capabilities.Clone()
 	treatAsCUDA(be)
-	return be
+	return windowed{Backend: be}
 }
 
 // ProgramText returns a program's StableHLO and output shapes. b must come from Absent, and its outputs must be set.
 func ProgramText(b compute.Builder) (text []byte, outputs []shapes.Shape, err error) {
+	b = b.(windowedBuilder).Builder
 	for _, node := range *field[[]*xla.Node](b.Main(), "outputs") {
 		shape, err := b.Main().Shape(node)
 		if err != nil {

@@ -122,7 +122,7 @@ func (b withoutFusedAttention) Capabilities() compute.Capabilities {
 func TestFlashAttentionIsCuDNNsOrAnError(t *testing.T) {
 	attention := func(g *Graph) []*Node {
 		x := Parameter(g, "x", shapes.Make(dtypes.Float32, 1, 2, 64, 64))
-		return autodiff.Gradient(ReduceAllSum(flash.Attention(x, x, x, nil, 1)), x)
+		return autodiff.Gradient(ReduceAllSum(flash.Attention(x, x, x, nil, flash.Options{Scale: 1, Window: 24})), x)
 	}
 
 	text, _ := absentProgram(t, attention)
@@ -130,6 +130,10 @@ func TestFlashAttentionIsCuDNNsOrAnError(t *testing.T) {
 		if !strings.Contains(text, target) {
 			t.Errorf("the program does not call %s:\n%s", target, text)
 		}
+	}
+
+	if n := strings.Count(text, `sliding_window_length\":24`); n != 2 {
+		t.Errorf("%d calls have the window; want both:\n%s", n, text)
 	}
 
 	plain := NewGraph(withoutFusedAttention{Backend: backend.Absent()}, "plain")

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"math"
 
 	"github.com/gomlx/compute"
@@ -14,13 +15,14 @@ import (
 
 // These are the dimensions for the test of flash attention, which uses grouped-query attention. cuDNN works on tiles
 // of the sequence, and the sums across tiles are where results could differ between runs. The length therefore
-// spans several tiles, and ends in a partial one.
+// spans several tiles, and ends in a partial one. So does the sliding window.
 const (
 	flashRows    = 2
 	flashLen     = 520
 	flashHeads   = 4
 	flashKVHeads = 2
 	narrowHead   = 64
+	flashWindow  = 200
 )
 
 // testFlashAttention returns the largest head dimension that works on all devices. Wide heads have kernels of their own, and if only
@@ -38,23 +40,28 @@ func (b *Backend) testFlashAttention() (width int, _ error) {
 	return width, nil
 }
 
-// tryFlashAttention tests flash attention and its gradients. They must give the same bits in every run, and be close
-// to the results of plain attention in float32.
+// tryFlashAttention tests flash attention and its gradients, with and without a window. They must give the same bits in every run, and
+// be close to the results of plain attention in float32.
 func tryFlashAttention(b compute.Backend, width int) error {
-	fused, plain, err := runAttentions(b, width)
-	if err != nil {
-		return err
+	for _, window := range []int{0, flashWindow} {
+		fused, plain, err := runAttentions(b, width, window)
+		if err != nil {
+			return err
+		}
+		if _, err := compareOutputs(fused, plain[0]); err != nil {
+			return err
+		}
 	}
-	_, err = compareOutputs(fused, plain[0])
-	return err
+	return nil
 }
 
-func runAttentions(b compute.Backend, width int) (fused, plain [][]probeOutput, err error) {
+func runAttentions(b compute.Backend, width, window int) (fused, plain [][]probeOutput, err error) {
+	o := flash.Options{Scale: 2 / math.Sqrt(float64(width)), Window: window}
 	inputs := func() []any { return flashInputs(width) }
-	if plain, err = runGraph(b, 1, withGradients(plainAttention), inputs, flashOutputs); err != nil {
+	if plain, err = runGraph(b, 1, withGradients(plainAttention, o), inputs, flashOutputs); err != nil {
 		return nil, nil, err
 	}
-	fused, err = runGraph(b, probeRuns, withGradients(flashAttention), inputs, flashOutputs)
+	fused, err = runGraph(b, probeRuns, withGradients(flashAttention, o), inputs, flashOutputs)
 	return fused, plain, err
 }
 
@@ -67,25 +74,28 @@ func onlyTokens(x *Node) *Node {
 	return Where(LessThan(at, Reshape(Const(x.Graph(), flashLengths), flashRows, 1, 1, 1)), x, ZerosLike(x))
 }
 
-func flashAttention(q, k, v *Node, scale float64) *Node {
-	return flash.Attention(q, k, v, Const(q.Graph(), flashLengths), scale)
+func flashAttention(q, k, v *Node, o flash.Options) *Node {
+	return flash.Attention(q, k, v, Const(q.Graph(), flashLengths), o)
 }
 
-func plainAttention(q, k, v *Node, scale float64) *Node {
-	scores := MulScalar(Einsum("bhtd,bhsd->bhts", q, flash.RepeatHeads(k, flashHeads)), scale)
+func plainAttention(q, k, v *Node, o flash.Options) *Node {
+	scores := MulScalar(Einsum("bhtd,bhsd->bhts", q, flash.RepeatHeads(k, flashHeads)), o.Scale)
 	square := shapes.Make(dtypes.Int32, scores.Shape().Dimensions...)
-	causalMask := LessOrEqual(Iota(q.Graph(), square, 3), Iota(q.Graph(), square, 2))
-	return Einsum("bhts,bhsd->bhtd", MaskedSoftmax(scores, causalMask, -1), flash.RepeatHeads(v, flashHeads))
+	distances := Sub(Iota(q.Graph(), square, 2), Iota(q.Graph(), square, 3))
+	window := Const(q.Graph(), int32(cmp.Or(o.Window, flashLen)))
+
+	visible := LogicalAnd(GreaterOrEqual(distances, ZerosLike(distances)), LessThan(distances, window))
+	return Einsum("bhts,bhsd->bhtd", MaskedSoftmax(scores, visible, -1), flash.RepeatHeads(v, flashHeads))
 }
 
 // withGradients returns a graph function that computes y = attention(q, k, v), followed by the gradients of
 // sum(y*dy) with respect to q, k and v.
-func withGradients(attention func(q, k, v *Node, scale float64) *Node) func(q, k, v, dy *Node) []*Node {
+func withGradients(attention func(q, k, v *Node, o flash.Options) *Node, o flash.Options) func(q, k, v, dy *Node) []*Node {
 	return func(q, k, v, dy *Node) []*Node {
 		width := q.Shape().Dim(1)
 		heads := func(x *Node) *Node { return onlyTokens(Reshape(x, flashRows, -1, flashLen, width)) }
 
-		y := onlyTokens(attention(heads(q), heads(k), heads(v), 2/math.Sqrt(float64(width))))
+		y := onlyTokens(attention(heads(q), heads(k), heads(v), o))
 		return append([]*Node{y}, autodiff.Gradient(ReduceAllSum(Mul(y, heads(dy))), q, k, v)...)
 	}
 }

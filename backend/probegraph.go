@@ -158,7 +158,7 @@ func RunTestGraphs(b *Backend) error {
 		return nil
 	}
 
-	_, _, err := runAttentions(b.compute, narrowHead)
+	_, _, err := runAttentions(b.compute, narrowHead, flashWindow)
 	return err
 }
 

@@ -255,13 +255,17 @@ func TestListsOnTheCPU_XLA(t *testing.T) {
 
 // The fake GPU returns NaN beyond a slot's length, where cuDNN may leave anything.
 func TestListsWithFlashAttention(t *testing.T) {
-	m := modelOf(t, backendtest.FakeGPUOnGo(t, 0), deepLlama)
-	s := startTask(t, m, methods.Full{}, task{name: tasks.CausalLM, bf16: true, flash: true})
-	checkLists(t, s, 1e-2, longList)
+	for name, config := range map[string]string{"whole texts": deepLlama, "window": slidingLlama} {
+		t.Run(name, func(t *testing.T) {
+			m := modelOf(t, backendtest.FakeGPUOnGo(t, 0), config)
+			s := startTask(t, m, methods.Full{}, task{name: tasks.CausalLM, bf16: true, flash: true})
+			checkLists(t, s, 1e-2, longList)
 
-	lane := s.laneCost(s.Shapes()[0], layout.Load{Pairs: 1})
-	if kernels := lane.Buckets[0].Forward.Kernels; !slices.ContainsFunc(kernels, func(k cost.Kernel) bool { return k.Attention }) {
-		t.Error("the list has no flash attention")
+			lane := s.laneCost(s.Shapes()[0], layout.Load{Pairs: 1})
+			if kernels := lane.Buckets[0].Forward.Kernels; !slices.ContainsFunc(kernels, func(k cost.Kernel) bool { return k.Attention }) {
+				t.Error("the list has no flash attention")
+			}
+		})
 	}
 }
 

@@ -205,12 +205,16 @@ func TestReadBackFindsAChangedBF16(t *testing.T) {
 	}
 }
 
+// slidingLlama is deepLlama with a sliding window.
+var slidingLlama = strings.Replace(deepLlama, `"llama"`, `"mistral", "sliding_window": 5`, 1)
+
 func TestFlashAttentionIsNearTheReference(t *testing.T) {
 	configs := map[string]string{
 		"gpt2": `{"model_type": "gpt2", "vocab_size": 40, "n_positions": 16, "n_embd": 32, "n_layer": 1, "n_head": ` +
 			`2, "initializer_range": 0.2}`,
 		// This model has grouped-query attention.
-		"llama": strings.Replace(deepLlama, `layers": 8`, `layers": 1, "initializer_range": 0.2`, 1),
+		"llama":  strings.Replace(deepLlama, `layers": 8`, `layers": 1, "initializer_range": 0.2`, 1),
+		"window": strings.Replace(slidingLlama, `layers": 8`, `layers": 1, "initializer_range": 0.2`, 1),
 	}
 
 	for name, config := range configs {

@@ -3,6 +3,8 @@ package nn
 import (
 	"fmt"
 
+	. "github.com/gomlx/gomlx/core/graph"
+
 	"carillon/internal/flash"
 )
 
@@ -51,10 +53,13 @@ func (p Params) checkFlash(sc Scores, width int) {
 	}
 }
 
-// usesFlash reports whether texts of up to t tokens get flash attention. They do not during generation, or if they exceed the
-// sliding window.
-func (sc Scores) usesFlash(p Params, t int) bool {
+// usesFlash reports whether self-attention is flash attention. It is not during generation.
+func (p Params) usesFlash() bool {
 	isGenerating := p.b.cache != nil
-	fitsWindow := sc.Window == 0 || t <= sc.Window
-	return p.b.flash.on && p.FlashObstacle() == "" && !isGenerating && fitsWindow
+	return p.b.flash.on && p.FlashObstacle() == "" && !isGenerating
+}
+
+// flash returns flash attention for rows with the given lengths, which may be nil.
+func (sc Scores) flash(q, k, v, lengths *Node) *Node {
+	return flash.Attention(q, k, v, lengths, flash.Options{Scale: sc.Scale, Window: sc.Window})
 }

@@ -4,7 +4,6 @@ import (
 	"github.com/gomlx/compute/dtypes"
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/internal/flash"
 	"carillon/job"
 )
 
@@ -22,7 +21,7 @@ func SelfAttention(p Params, s Sequence, q, k, v *Node, sc Scores) *Node {
 		return sc.inRows(p, s, q, k, v)
 	}
 
-	if !sc.usesFlash(p, s.Side.Longest) {
+	if !p.usesFlash() {
 		return s.throughSlots(func(_ int, c slots) *Node { return sc.inRows(p, c.rows, c.queries(q), c.context(k), c.context(v)) })
 	}
 
@@ -30,9 +29,7 @@ func SelfAttention(p Params, s Sequence, q, k, v *Node, sc Scores) *Node {
 	q = ConvertDType(q, dtypes.BFloat16)
 	k = ConvertDType(k, dtypes.BFloat16)
 	v = ConvertDType(v, dtypes.BFloat16)
-	y := s.throughSlots(func(_ int, c slots) *Node {
-		return flash.Attention(c.queries(q), c.context(k), c.context(v), c.lengths, sc.Scale)
-	})
+	y := s.throughSlots(func(_ int, c slots) *Node { return sc.flash(c.queries(q), c.context(k), c.context(v), c.lengths) })
 	return ConvertDType(y, dtypes.Float32)
 }
 
@@ -41,7 +38,7 @@ func (sc Scores) prefersSlots(p Params, s Sequence) bool {
 	switch {
 	case s.Side.Slots == nil:
 		return false
-	case sc.usesFlash(p, s.Side.Longest):
+	case p.usesFlash():
 		return true
 	case s.Side.Len <= job.MaxDenseAttention:
 		// Moving a short list into slots would take longer than its attention.
@@ -90,9 +87,9 @@ func (sc Scores) inRows(p Params, s Sequence, q, k, v *Node) *Node {
 	spansManyWindows := sc.Window > 1 && t > 6*sc.Window
 
 	switch {
-	case !s.isPacked() && sc.usesFlash(p, t):
+	case !s.isPacked() && p.usesFlash():
 		// No mask is needed, because the padding comes after all tokens.
-		return flash.Attention(q, k, v, nil, sc.Scale)
+		return sc.flash(q, k, v, nil)
 	case !s.isPacked() && !sc.Causal && spansManyWindows:
 		return sc.banded(s, q, k, v)
 	case sc.isBlockwise(t):

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"math"
 
+	"carillon/internal/flash"
+
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
@@ -50,7 +52,7 @@ func (f function) DotGeneral(
 	return y, nil
 }
 
-// FusedScaledDotProductAttention implements compute.Function for bfloat16 [B, H, T, d] with a causal mask, and optional lengths.
+// FusedScaledDotProductAttention implements compute.Function for bfloat16 [B, H, T, d] with a causal mask. Lengths and a window are optional.
 func (f function) FusedScaledDotProductAttention(
 	q, k, v compute.Value, layout compute.AttentionAxesLayout, c *compute.ScaledDotProductAttentionConfig,
 ) (y compute.Value, states []compute.Value, err error) {
@@ -109,6 +111,11 @@ func (f function) fillAfter(lengths, x compute.Value, value float32) compute.Val
 func (f function) weights(
 	q, k compute.Value, layout compute.AttentionAxesLayout, c *compute.ScaledDotProductAttentionConfig,
 ) compute.Value {
+	window, c, err := flash.TakeWindow(f, c)
+	if err != nil {
+		panic(failure{error: err})
+	}
+
 	isPlainCausal := layout == compute.AttentionAxesLayoutBHSD && c.Causal && c.Mask == nil && c.Bias == nil
 	if !isPlainCausal || !must(f.Shape(q)).Equal(must(f.Shape(k))) {
 		panic(failure{error: errors.New("the fake GPU has only causal self-attention, with a key head for each query head")})
@@ -116,8 +123,15 @@ func (f function) weights(
 
 	scores := f.scaled(f.matmul(q, 3, k, 3), c.Scale)
 	square := shapes.Make(dtypes.Int32, must(f.Shape(scores)).Dimensions...)
-	isFuture := must(f.GreaterThan(must(f.Iota(square, 3)), must(f.Iota(square, 2))))
-	scores = must(f.Add(scores, f.scaled(f.toFloat32(isFuture), -1e9)))
+	key := must(f.Iota(square, 3))
+	query := must(f.Iota(square, 2))
+
+	isHidden := must(f.GreaterThan(key, query))
+	if window > 0 {
+		isFar := must(f.GreaterOrEqual(must(f.Sub(query, key)), must(f.Constant([]int32{int32(window)}))))
+		isHidden = must(f.LogicalOr(isHidden, isFar))
+	}
+	scores = must(f.Add(scores, f.scaled(f.toFloat32(isHidden), -1e9)))
 
 	shifted := must(f.Sub(scores, f.reduceRows(f.ReduceMax, scores)))
 	e := must(f.Exp(shifted))

@@ -23,6 +23,12 @@ func WithCapability(c compute.Capabilities) compute.Capabilities {
 	return c
 }
 
+// Options are the settings of Attention.
+type Options struct {
+	Scale  float64 // the factor of q·kᵀ
+	Window int     // a token attends only to keys at a distance below Window; 0: no window
+}
+
 // Attention computes causal self-attention with cuDNN, in bfloat16 (Dao et al., 2022, https://arxiv.org/abs/2205.14135).
 // q is [B, H, T, hd], and k and v are [B, KV, T, hd], for B rows, H query heads, KV key/value heads, T tokens and a head
 // dimension of hd. lengths (int32 [B]) may be nil, or give each row's number of tokens, at least 1. cuDNN then skips the rest of the row,
@@ -33,12 +39,12 @@ func WithCapability(c compute.Capabilities) compute.Capabilities {
 //
 // It panics, like other graph functions, if the backend lacks flash attention or its gradient. GoMLX would silently use
 // plain attention, which has other bits and needs more memory than was predicted.
-func Attention(q, k, v, lengths *Node, scale float64) *Node {
-	return attention(q, k, v, lengths, scale, maxScoreBytes)
+func Attention(q, k, v, lengths *Node, o Options) *Node {
+	return attention(q, k, v, lengths, o, maxScoreBytes)
 }
 
 // attention is Attention, with as many heads in each call of cuDNN as have scores of at most limit bytes.
-func attention(q, k, v, lengths *Node, scale float64, limit int64) *Node {
+func attention(q, k, v, lengths *Node, o Options, limit int64) *Node {
 	dims := q.Shape().Dimensions
 	half := func(x *Node) *Node {
 		if x.Shape().Dim(1) < dims[1] {
@@ -50,7 +56,7 @@ func attention(q, k, v, lengths *Node, scale float64, limit int64) *Node {
 	heads := dims[0] * dims[1]
 	size := headsPerPart(heads, dims[2], limit)
 	if size == heads {
-		return ConvertDType(fused(half(q), half(k), half(v), lengths, scale), q.DType())
+		return ConvertDType(fused(half(q), half(k), half(v), lengths, o), q.DType())
 	}
 
 	// The keys and values are repeated first, so a part may end within a group of heads that share them.
@@ -65,21 +71,26 @@ func attention(q, k, v, lengths *Node, scale float64, limit int64) *Node {
 			ofHeads := Reshape(BroadcastToDims(ExpandDims(lengths, 1), dims[0], dims[1]), heads)
 			ofPart = Slice(ofHeads, AxisRange(i*size, min(heads, (i+1)*size)))
 		}
-		outputs[i] = fused(queries[i], keys[i], values[i], ofPart, scale)
+		outputs[i] = fused(queries[i], keys[i], values[i], ofPart, o)
 	}
 	return ConvertDType(Reshape(Concatenate(outputs, 0), dims...), q.DType())
 }
 
 // fused is one call of cuDNN, for q, k and v [B, H, T, hd] in bfloat16.
-func fused(q, k, v, lengths *Node, scale float64) *Node {
-	config := &nn.FusedSDPAConfig{Causal: true, Scale: scale, QuerySeqLen: lengths, KVSeqLen: lengths}
+func fused(q, k, v, lengths *Node, o Options) *Node {
+	const refusal = "the backend does not support flash attention for queries of shape %s"
+
+	has := q.Graph().Backend().Capabilities().Operations
+	if !has[compute.OpTypeFusedScaledDotProductAttention] || !has[compute.OpTypeFusedScaledDotProductAttentionVJP] {
+		exceptions.Panicf(refusal, q.Shape())
+	}
+
+	config := &nn.FusedSDPAConfig{Causal: true, Scale: o.Scale, QuerySeqLen: lengths, KVSeqLen: lengths, Bias: windowAsBias(q, o.Window)}
 	y := nn.FusedScaledDotProductAttention(q, k, v, compute.AttentionAxesLayoutBHSD, config)
 
 	// The fused operation has several outputs, and y selects the first.
-	isFused := y.Inputs()[0].Type() == NodeTypeFusedScaledDotProductAttention
-	hasGradient := q.Graph().Backend().Capabilities().Operations[compute.OpTypeFusedScaledDotProductAttentionVJP]
-	if !isFused || !hasGradient {
-		exceptions.Panicf("the backend does not support flash attention for queries of shape %s", q.Shape())
+	if y.Inputs()[0].Type() != NodeTypeFusedScaledDotProductAttention {
+		exceptions.Panicf(refusal, q.Shape())
 	}
 	return y
 }

@@ -30,7 +30,7 @@ func TestPartsGiveTheResultsOfOneCall(t *testing.T) {
 		t.Helper()
 
 		e, err := NewExec(be, func(q, k, v, dy *Node) []*Node {
-			y := flash.AttentionWithLimit(q, k, v, nil, 0.5, int64(mostHeads)*flash.ScoreBytes(length))
+			y := flash.AttentionWithLimit(q, k, v, nil, flash.Options{Scale: 0.5, Window: 3}, int64(mostHeads)*flash.ScoreBytes(length))
 			gradients := autodiff.Gradient(ReduceAllSum(Mul(y, dy)), q, k, v)
 			calls = headsOfCalls(q.Graph(), NodeTypeFusedScaledDotProductAttentionVJP)
 			return append([]*Node{y}, gradients...)
@@ -92,9 +92,28 @@ func TestLongRowsRunInParts(t *testing.T) {
 		g := NewGraph(backendtest.FakeGPUOnGo(t, 0).Compute(), "test")
 		q := Parameter(g, "q", shapes.Make(dtypes.Float32, tt.rows, tt.heads, tt.length, 8))
 
-		y := flash.Attention(q, q, q, nil, 1)
+		y := flash.Attention(q, q, q, nil, flash.Options{Scale: 1})
 		if got := headsOfCalls(g, NodeTypeFusedScaledDotProductAttention); !slices.Equal(got, tt.want) || !y.Shape().Equal(q.Shape()) {
 			t.Errorf("%s: got %s from calls with %v heads; want %v", q.Shape(), y.Shape(), got, tt.want)
+		}
+	}
+}
+
+func TestAWindowSavesScores(t *testing.T) {
+	for window, want := range map[int]float64{0: 5000, 100: 5000, 200: 5000, 10: 950} {
+		g := NewGraph(backendtest.FakeGPUOnGo(t, 0).Compute(), "test")
+		q := Parameter(g, "q", shapes.Make(dtypes.Float32, 1, 2, 100, 8))
+		autodiff.Gradient(ReduceAllSum(flash.Attention(q, q, q, nil, flash.Options{Scale: 1, Window: window})), q)
+
+		var got []float64
+		for _, n := range g.Nodes() {
+			if n.Type() == NodeTypeFusedScaledDotProductAttention || n.Type() == NodeTypeFusedScaledDotProductAttentionVJP {
+				got = append(got, flash.Scores(n))
+			}
+		}
+
+		if !slices.Equal(got, []float64{want, want}) {
+			t.Errorf("a window of %d: %v scores forward and backward; want %v", window, got, want)
 		}
 	}
 }

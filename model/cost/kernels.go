@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 
+	"carillon/internal/flash"
+
 	"github.com/gomlx/compute/dtypes"
 	. "github.com/gomlx/gomlx/core/graph"
 )
@@ -152,11 +154,10 @@ func flopsOf(n *Node) float64 {
 	first := n.Inputs()[0].Shape()
 	switch n.Type() {
 	case NodeTypeFusedScaledDotProductAttention:
-		// The queries are [B, heads, T, d]. Attention has two matmuls of 2*B*heads*T*T*d FLOPs each, and the causal mask
-		// halves that work. The backward pass, below, has five such matmuls.
-		return 2 * float64(first.Size()) * float64(first.Dim(2))
+		// The queries are [B, heads, T, d]. Attention has two matmuls, each with 2*d FLOPs for a score. The backward pass has five.
+		return 2 * 2 * float64(first.Size()/first.Dim(2)) * flash.Scores(n)
 	case NodeTypeFusedScaledDotProductAttentionVJP:
-		return 5 * float64(first.Size()) * float64(first.Dim(2))
+		return 5 * 2 * float64(first.Size()/first.Dim(2)) * flash.Scores(n)
 	case NodeTypeDotGeneral:
 		flops := 2 * float64(n.Shape().Size())
 		for axis := range strings.FieldsSeq(contractingAxes.FindStringSubmatch(n.String())[1]) {

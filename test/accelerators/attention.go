@@ -18,8 +18,8 @@ import (
 )
 
 // attentionCase is the format of a case that is only flash attention and its gradient: the rows and their tokens, the query
-// heads and the key heads, and the width of a head.
-const attentionCase = "attention %dx%d heads=%d/%d width=%d"
+// heads and the key heads, the width of a head, and the sliding window or 0.
+const attentionCase = "attention %dx%d heads=%d/%d width=%d window=%d"
 
 func isAttentionCase(c string) bool { return strings.HasPrefix(c, "attention ") }
 
@@ -37,8 +37,8 @@ func (r attentionResult) String() string {
 // runAttention compiles an attentionCase. The prediction counts the scratch of one call, so it fails if XLA does not reuse that
 // memory for all parts of the heads.
 func runAttention(t *target, c string) (res attentionResult, err error) {
-	var rows, length, heads, kvHeads, width int
-	if _, err := fmt.Sscanf(c, attentionCase, &rows, &length, &heads, &kvHeads, &width); err != nil {
+	var rows, length, heads, kvHeads, width, window int
+	if _, err := fmt.Sscanf(c, attentionCase, &rows, &length, &heads, &kvHeads, &width, &window); err != nil {
 		return res, fmt.Errorf("want a case of the format %q: %w", attentionCase, err)
 	}
 
@@ -54,7 +54,7 @@ func runAttention(t *target, c string) (res attentionResult, err error) {
 		q := input("q", heads)
 		k := input("k", kvHeads)
 		v := input("v", kvHeads)
-		y := flash.Attention(q, k, v, nil, 0.125)
+		y := flash.Attention(q, k, v, nil, flash.Options{Scale: 0.125, Window: window})
 		outputs = append(autodiff.Gradient(graph.ReduceAllSum(graph.Mul(y, input("dy", heads))), q, k, v), y)
 	})
 	if err != nil {

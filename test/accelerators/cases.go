@@ -20,6 +20,7 @@ var configs = map[string]string{
 		"decoder_start_token_id":0,"pad_token_id":0}`,
 	"llama":  llama(512, 128, 256, 2, 2, 1, true),
 	"gemma2": small("gemma2", 2, `"num_key_value_heads":1,"head_dim":64,"sliding_window":32`),
+	"gemma3": small("gemma3_text", 2, `"num_key_value_heads":1,"head_dim":128,"sliding_window":512`),
 	"gemma4": small("gemma4_text", 2, `"num_key_value_heads":1,"global_head_dim":64,"layer_types":["full_attention","full_attention"],
 		"num_kv_shared_layers":1,"hidden_size_per_layer_input":16`),
 	"ministral3": small("ministral3", 1, `"num_key_value_heads":1`),
@@ -46,7 +47,7 @@ var configs = map[string]string{
 // small returns the config.json of a small model. keys holds additional JSON members, such as `"head_dim":64`.
 func small(modelType string, layers int, keys string) string {
 	return fmt.Sprintf(`{"model_type":%q,"vocab_size":512,"hidden_size":128,"intermediate_size":256,"num_hidden_layers":%d,
-		"num_attention_heads":2,"max_position_embeddings":256,%s}`, modelType, layers, keys)
+		"num_attention_heads":2,"max_position_embeddings":4096,%s}`, modelType, layers, keys)
 }
 
 func llama(vocab, width, hidden, layers, heads, kvHeads int, tied bool) string {
@@ -101,16 +102,18 @@ var sets = map[string][]string{
 		"gpt2-124m full 8x512 bf16",
 		"bert-110m full 8x512 bf16",
 		"t5-220m lora 8x512 bf16",
-		"attention 1x32768 heads=32/8 width=128",
+		"attention 1x32768 heads=32/8 width=128 window=0",
 	},
 	"flash": {
 		"llama8b lora 1x8192 bf16 flash",
 		"llama8b lora 2x4096 bf16 flash chats",
 		"llama8b lora 4x2048 bf16 flash shared",
-		"attention 1x8192 heads=32/8 width=128",
+		"attention 1x8192 heads=32/8 width=128 window=0",
+		"attention 1x8192 heads=32/8 width=128 window=4096",
+		"gemma3 lora 4x2048 bf16 flash shared",
 		// These end in a partial tile.
-		"attention 1x4100 heads=7/1 width=64",
-		"attention 3x77 heads=5/1 width=40",
+		"attention 1x4100 heads=7/1 width=64 window=0",
+		"attention 3x77 heads=5/1 width=40 window=0",
 	},
 	"machine": {"llama8b full 4x512 bf16 checkpointing 8gpus", "llama70b lora 4x2048 bf16 checkpointing 8gpus"},
 }

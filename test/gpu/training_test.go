@@ -113,6 +113,8 @@ var trainingCases = []trainingCase{
 	{gpu: "h100", config: tiny("granite", oneKeyHead, wide), task: tasks.CausalLM, method: "lora",
 		set: "bf16=true flash_attention=true load_in_4bit=true", short: true},
 	{gpu: "rtx5090", config: tiny("ministral", oneKeyHead), task: tasks.CausalLM, method: "full", set: "bf16=true flash_attention=true"},
+	{gpu: "h100", config: tiny("gemma3_text", `"num_key_value_heads": 1, "head_dim": 256`, window), task: tasks.CausalLM, method: "lora",
+		set: "bf16=true flash_attention=true"},
 	{gpu: "a100", config: multimodal("gemma4_unified", tiny("gemma4_unified_text", oneKeyHead, `"global_head_dim": 8`)),
 		task: tasks.CausalLM, method: "lora", set: "bf16=true kl_weight=1 kl_texts=1"},
 
