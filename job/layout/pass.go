@@ -40,25 +40,26 @@ func (s Shape) Pass(rows ...[]Text) Pass {
 	return p
 }
 
-// Pack returns the passes of a lane: one, unless the texts exceed the largest shape. Each run of `together` texts stays in one pass.
-// The plan must hold the texts (Holds).
-func (p Plan) Pack(texts []Text, together int) []Pass {
-	if i := p.ShapeFor(LoadOf(texts, p.Shared)); i >= 0 {
-		return []Pass{p.Shapes()[i].Pass(texts)}
+// Pack returns the passes of a lane, as Split divides it. The plan must hold the texts (Holds).
+func (p Plan) Pack(texts []Text, together int) (passes []Pass) {
+	first := 0
+	for _, part := range p.Split(texts, together) {
+		pass := p.Shapes()[p.ShapeFor(LoadOf(part, p.Shared))].Pass(part)
+		pass.First = first
+
+		passes = append(passes, pass)
+		first += len(part)
+	}
+	return passes
+}
+
+// Split returns the texts of each of a lane's passes. That is one, unless they exceed the largest shape. Each run of `together` texts
+// stays in one pass.
+func (p Plan) Split(texts []Text, together int) [][]Text {
+	if len(texts) <= together || p.ShapeFor(LoadOf(texts, p.Shared)) >= 0 {
+		return [][]Text{texts}
 	}
 
 	half := len(texts) / together / 2 * together
-	later := p.Pack(texts[half:], together)
-	for i := range later {
-		later[i].First += half
-	}
-	return append(p.Pack(texts[:half], together), later...)
-}
-
-// CountPasses returns the number of passes that Pack makes of single texts.
-func (p Plan) CountPasses(texts []Text) int {
-	if len(texts) < 2 || p.ShapeFor(LoadOf(texts, p.Shared)) >= 0 {
-		return 1
-	}
-	return p.CountPasses(texts[:len(texts)/2]) + p.CountPasses(texts[len(texts)/2:])
+	return slices.Concat(p.Split(texts[:half], together), p.Split(texts[half:], together))
 }

@@ -49,7 +49,7 @@ func (r *resolver) fitLayout() layout.Plan {
 
 	p.Sizes = r.sizes(loads, p.Longest)
 	for _, examples := range lanes {
-		if n := p.CountPasses(slices.Concat(examples...)); n > 1 {
+		if n := len(p.Split(slices.Concat(examples...), 1)); n > 1 {
 			p.Passes = max(p.Passes, n)
 		}
 	}

@@ -83,20 +83,11 @@ type flopCounter struct {
 	known map[[2]int]float64 // by the number of a shape, and its chunks of labels
 }
 
-// done returns the FLOPs that a lane with the given texts runs on a CPU.
+// done returns the FLOPs that a pass with the given texts runs on a CPU.
 func (c flopCounter) done(texts []layout.Text) (flops float64, _ error) {
 	lanes := c.spec.LanePlan()
 	load := layout.LoadOf(texts, lanes.Shared)
-
 	shape := lanes.ShapeFor(load)
-	if shape < 0 { // The lane takes several passes.
-		first, err := c.done(texts[:len(texts)/2])
-		if err != nil {
-			return 0, err
-		}
-		second, err := c.done(texts[len(texts)/2:])
-		return first + second, err
-	}
 
 	key := [2]int{shape, (load.Labels - 1) / max(1, lanes.Chunk)}
 	if flops, ok := c.known[key]; ok {
@@ -164,11 +155,13 @@ func flopRatios(ctx context.Context, dir, base string) ([]string, error) {
 			texts := textsOf(&b, p.Spec)
 			all = append(all, texts...)
 
-			flops, err := counter.done(texts)
-			if err != nil {
-				return nil, err
+			for _, pass := range p.Spec.LanePlan().Split(texts, 1) {
+				flops, err := counter.done(pass)
+				if err != nil {
+					return nil, err
+				}
+				done += flops
 			}
-			done += flops
 			byLane += d.least(p.Spec, texts)
 		}
 		byStep += d.least(p.Spec, all)
