@@ -144,6 +144,7 @@ func (o Options) prepare(ctx context.Context, d accelerator) (Choice, error) {
 	c := Choice{Kind: d.kind, Name: d.kind + ":" + path, Why: fmt.Sprintf("%s: XLA's plugin %s", d.kind, path)}
 	if o.Tried {
 		c.FlashWidth = o.FlashWidth
+		c.FlashFailure = o.FlashFailure
 		return c, nil
 	}
 

@@ -119,8 +119,9 @@ type Options struct {
 	FlashAttention bool
 	// TryFlashAttention does the same, but a device that fails only that part is still used (Choice.FlashFailure).
 	TryFlashAttention bool
-	// FlashWidth is, with Tried, the Choice.FlashWidth that the parent process has found.
-	FlashWidth int
+	// FlashWidth and FlashFailure are, with Tried, those of the parent process's Choice.
+	FlashWidth   int
+	FlashFailure string
 
 	plugin   string // the FILE in a Name such as "cuda:FILE"
 	fakeGPUs int    // the N in the Name "fakegpu:N", otherwise 1
@@ -218,6 +219,9 @@ func (c Choice) Flags() []string {
 	}
 	if c.FlashWidth > 0 && c.Kind == CUDA {
 		flags = append(flags, "--flash-width", strconv.Itoa(c.FlashWidth))
+	}
+	if c.FlashFailure != "" {
+		flags = append(flags, "--flash-failure", c.FlashFailure)
 	}
 	if c.Threads > 0 {
 		flags = append(flags, "--threads", strconv.Itoa(c.Threads))

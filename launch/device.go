@@ -23,10 +23,6 @@ func chooseBackend(ctx context.Context, env run.Env, p *plan.Plan, j memory.Plan
 	}
 	noteBackend(env, c)
 
-	if c.FlashFailure != "" {
-		env.Note(c.FlashFailure)
-	}
-
 	if c, err = c.SharedBy(j.Processes()); err != nil {
 		return c, job.BadInput(fmt.Errorf("%d nodes on this machine; use fewer, because %w", j.Processes(), err))
 	}

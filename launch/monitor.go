@@ -344,12 +344,20 @@ func (mon *monitor) notePlacement(n api.NodeStatus, members int) {
 }
 
 func (mon *monitor) warnOfDevices(nodes []api.NodeStatus) {
-	for _, n := range nodes {
-		text := fmt.Sprintf("%s continues with %d of its %d devices; its log says why the rest failed",
-			n.Name, n.Devices, n.Devices+n.FailedDevices)
-		if n.FailedDevices > 0 && !mon.told[text] {
+	warnOnce := func(text string) {
+		if !mon.told[text] {
 			mon.told[text] = true
 			mon.keepWarning(text)
+		}
+	}
+
+	for _, n := range nodes {
+		if n.FailedDevices > 0 {
+			warnOnce(fmt.Sprintf("%s continues with %d of its %d devices; its log says why the rest failed",
+				n.Name, n.Devices, n.Devices+n.FailedDevices))
+		}
+		if n.FlashFailure != "" {
+			warnOnce(n.Name + ": " + n.FlashFailure)
 		}
 	}
 }

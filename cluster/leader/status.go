@@ -283,6 +283,7 @@ func (v *view) nodeStatus(n *nodeState) api.NodeStatus {
 		FailedDevices: int(hb.FailedDevices),
 		Working:       hb.Working,
 		XLAFlags:      hb.XLAFlags,
+		FlashFailure:  hb.FlashFailure,
 		Placement:     hb.Placement,
 	}
 

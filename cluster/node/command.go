@@ -115,6 +115,7 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	flags.BoolVar(&cfg.Backend.Offline, "offline", false, "never download a plugin")
 	flags.BoolVar(&cfg.Backend.Tried, "tried", false, "the parent process has tested the device already")
 	flags.IntVar(&cfg.Backend.FlashWidth, "flash-width", 0, "the largest head dimension with which flash attention has passed that test")
+	flags.StringVar(&cfg.Backend.FlashFailure, "flash-failure", "", "why flash attention has failed that test, for the job's owner")
 
 	flags.Func("drill", "a drill for this node; may be repeated", func(s string) error {
 		d, err := job.ParseDrills(s)

@@ -153,14 +153,15 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 
 	s := &sessions{all: all, pool: set.Model.Pool, backend: be, settings: settings, log: c.log}
 	m := &Model{
-		Model:       set.Model,
-		Loaded:      s,
-		Sharding:    sharding,
-		Params:      paramsOf(all[0]),
-		Kind:        be.Choice().DeviceKind(),
-		Fingerprint: hex.EncodeToString(fingerprint[:]),
-		XLAFlags:    flags,
-		Timeline:    startTimeline(be),
+		Model:        set.Model,
+		Loaded:       s,
+		Sharding:     sharding,
+		Params:       paramsOf(all[0]),
+		Kind:         be.Choice().DeviceKind(),
+		Fingerprint:  hex.EncodeToString(fingerprint[:]),
+		XLAFlags:     flags,
+		FlashFailure: be.Choice().FlashFailure,
+		Timeline:     startTimeline(be),
 	}
 	if backend.IsDevice(be.Kind()) {
 		m.DeviceSettings = new(settings.DeviceSettings())

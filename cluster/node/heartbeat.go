@@ -223,6 +223,7 @@ func (n *node) newHeartbeat() wire.NodeHeartbeat {
 		b.Kind = m.Kind
 		b.DeviceSettings = m.DeviceSettings
 		b.XLAFlags = m.XLAFlags
+		b.FlashFailure = m.FlashFailure
 		if failed > 0 {
 			b.Working = working
 		}

@@ -77,6 +77,9 @@ type NodeHeartbeat struct {
 	XLAFlags    string `json:"xla_flags,omitempty"`   // the user's XLA flags, which are part of the fingerprint
 	Identity    string `json:"identity,omitempty"`    // the job's identity, in hex
 
+	// FlashFailure says why flash attention has failed its test on the node's devices, if it has.
+	FlashFailure string `json:"flash_failure,omitempty"`
+
 	// DeviceSettings are those with which the fingerprint was computed, and nil on a CPU.
 	DeviceSettings *job.DeviceSettings `json:"device_settings,omitempty"`
 
@@ -128,7 +131,7 @@ func (hb NodeHeartbeat) textSize() int {
 	n := len(hb.ErrorCode) + 8*(len(hb.BadDevices)+len(hb.Working))
 	texts := []string{
 		string(hb.Job), string(hb.ID), hb.Submission, hb.Name, hb.Addr, hb.Host, hb.Digest, hb.Fingerprint, hb.Identity,
-		hb.State, hb.Activity, hb.Error, hb.StoreError, hb.Kind, hb.XLAFlags, hb.Placement,
+		hb.State, hb.Activity, hb.Error, hb.StoreError, hb.Kind, hb.XLAFlags, hb.FlashFailure, hb.Placement,
 	}
 	for _, s := range texts {
 		n += len(s)

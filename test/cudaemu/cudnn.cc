@@ -283,6 +283,10 @@ API int cudnnBackendGetAttribute(Descriptor *descriptor, int attribute, int type
 }
 
 API int cudnnBackendExecute(DnnHandle *handle, Descriptor *plan, Descriptor *variantPack) {
+  if (setting("CUDAEMU_CUDNN_FAILS", 0) != 0) {
+    return CUDNN_STATUS_EXECUTION_FAILED;
+  }
+
   const std::vector<s64> &ids = variantPack->values[VARIANT_PACK_UNIQUE_IDS];
   const std::vector<s64> &pointers = variantPack->values[VARIANT_PACK_DATA_POINTERS];
   std::map<s64, u64> addresses;

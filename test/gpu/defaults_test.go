@@ -154,3 +154,17 @@ func TestListsHaveOneHash(t *testing.T) {
 		})
 	}
 }
+
+func TestAJobStartsWithoutFlashAttentionThatFailsItsTest(t *testing.T) {
+	notInShort(t)
+	begin(t)
+	needEmulator(t)
+
+	j := newJob(t, tiny("llama", oneKeyHead), tasks.CausalLM, "packed_lengths=320", "max_steps=1", "lanes=1")
+	got := newMachine(t, "l4", "CUDAEMU_CUDNN_FAILS=1").train(j)
+
+	checkDeviceSettings(t, got, job.DeviceSettings{BF16: true})
+	if n := strings.Count(got.output, "n1: "+backend.ErrFlashAttention.Error()); n != 1 {
+		t.Errorf("the output names the failure %d times; want once:\n%s", n, got.output)
+	}
+}
