@@ -1,9 +1,10 @@
 package subprocess
 
 import (
+	"crypto/rand"
+	"encoding/binary"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"strconv"
 )
@@ -28,13 +29,19 @@ type Ports struct {
 func ReservePorts(n int) (*Ports, error) {
 	var errs []error
 	for range 100 {
-		p, err := reserveFrom(lowestPort+rand.IntN(highestPort-lowestPort), n)
+		p, err := reserveFrom(randomPort(), n)
 		if err == nil {
 			return p, nil
 		}
 		errs = append(errs, err)
 	}
 	return nil, fmt.Errorf("find %d consecutive free ports: %w", n, errors.Join(errs[:3]...))
+}
+
+func randomPort() int {
+	var b [4]byte
+	rand.Read(b[:]) // Read never fails.
+	return lowestPort + int(binary.LittleEndian.Uint32(b[:])%(highestPort-lowestPort))
 }
 
 func reserveFrom(first, n int) (*Ports, error) {
