@@ -143,7 +143,7 @@ func (o Options) prepare(ctx context.Context, d accelerator) (Choice, error) {
 
 	c := Choice{Kind: d.kind, Name: d.kind + ":" + path, Why: fmt.Sprintf("%s: XLA's plugin %s", d.kind, path)}
 	if o.Tried {
-		c.FlashWidth = o.FlashWidth
+		c.FlashKernels = o.FlashKernels
 		c.FlashFailure = o.FlashFailure
 		return c, nil
 	}
@@ -159,8 +159,8 @@ func (o Options) prepare(ctx context.Context, d accelerator) (Choice, error) {
 	c.NominalMemory = result.NominalMemory
 	c.Capability = result.Capability
 	c.Exclusive = result.Exclusive
-	c.FlashWidth = result.FlashWidth
-	c.FlashFailure = result.flashFailure
+	c.FlashKernels = result.FlashKernels
+	c.FlashFailure = result.FlashFailure
 
 	summary := fmt.Sprintf("%s: %d x %s, XLA's plugin %s, tried: within %.0e of the Go backend",
 		d.kind, len(result.Passed), result.Device, path, result.Worst)
@@ -335,18 +335,18 @@ func readTrimmed(path string) string {
 // beforeAmpere matches the names of NVIDIA's GPUs that multiply bfloat16 no faster than float32.
 var beforeAmpere = regexp.MustCompile(`Tesla|Quadro|TITAN|GTX|RTX 20[678]0|\b(T4G?|T\d{3,4}|V100)\b`)
 
-// takesWideHeads matches the names of the GPUs on which cuDNN accepts flash.MaxWidth: those of compute capability 9 and 10.
+// takesWideHeads matches the names of the GPUs on which cuDNN accepts flash.WideWidth: those of compute capability 9 and 10.
 var takesWideHeads = regexp.MustCompile(`\b(G?H[128]00|H20|G?B[123]00)\b`)
 
-// NominalFlashWidth returns the FlashWidth of a GPU that passes all tests.
-func (c Choice) NominalFlashWidth() int {
+// NominalFlashKernels returns the FlashKernels of a GPU that passes all tests.
+func (c Choice) NominalFlashKernels() flash.Kernels {
 	switch {
 	case !c.HasBF16() || c.Kind == TPU:
 		return 0
 	case takesWideHeads.MatchString(c.Device):
-		return flash.MaxWidth
+		return flash.All
 	}
-	return flash.UsualWidth
+	return flash.Usual
 }
 
 // HasBF16 reports whether the device has hardware for bfloat16. The fake GPU counts as having it.

@@ -48,6 +48,7 @@ import (
 
 	"carillon/backend/nvidia"
 	"carillon/backend/xlaplugin"
+	"carillon/internal/flash"
 
 	"github.com/dustin/go-humanize"
 	"github.com/gomlx/compute"
@@ -119,8 +120,8 @@ type Options struct {
 	FlashAttention bool
 	// TryFlashAttention does the same, but a device that fails only that part is still used (Choice.FlashFailure).
 	TryFlashAttention bool
-	// FlashWidth and FlashFailure are, with Tried, those of the parent process's Choice.
-	FlashWidth   int
+	// FlashKernels and FlashFailure are, with Tried, those of the parent process's Choice.
+	FlashKernels flash.Kernels
 	FlashFailure string
 
 	plugin   string // the FILE in a Name such as "cuda:FILE"
@@ -152,16 +153,13 @@ type Choice struct {
 	// Capability is an NVIDIA GPU's compute capability, such as 8.9, or 0.
 	Capability float64
 
-	FlashWidth   int    // the largest head dimension with which flash attention has passed its test on the devices, or 0
-	FlashFailure string // why it has failed that test, or ""
+	FlashKernels flash.Kernels // those that have passed their test on the devices
+	FlashFailure string        // why another one has failed it, or ""
 
 	Exclusive bool     // only one process at a time can open the devices
 	Unused    []string // a reason for each of the machine's devices that is not in Devices
 	Notes     []string // what the user should know about the devices, such as the memory that other programs hold
 }
-
-// HasFlashAttention reports whether a job may use flash attention by default.
-func (c Choice) HasFlashAttention() bool { return c.HasBF16() && c.FlashWidth > 0 }
 
 // Platform names the kind of backend and of processor, such as "cpu/amd64".
 func (c Choice) Platform() string { return c.Kind + "/" + runtime.GOARCH }
@@ -217,8 +215,8 @@ func (c Choice) Flags() []string {
 	if namesDevice {
 		flags = append(flags, "--tried")
 	}
-	if c.FlashWidth > 0 && c.Kind == CUDA {
-		flags = append(flags, "--flash-width", strconv.Itoa(c.FlashWidth))
+	if c.FlashKernels != 0 && c.Kind == CUDA {
+		flags = append(flags, "--flash-kernels", strconv.Itoa(int(c.FlashKernels)))
 	}
 	if c.FlashFailure != "" {
 		flags = append(flags, "--flash-failure", c.FlashFailure)

@@ -126,12 +126,12 @@ func (b *Backend) fakeGPU(o Options) (*Backend, error) {
 		size = humanize.Bytes(uint64(o.Memory))
 	}
 	c := Choice{
-		Kind:       FakeGPU,
-		FlashWidth: flash.MaxWidth,
-		Name:       fmt.Sprint(FakeGPU, ":", o.fakeGPUs),
-		Threads:    b.choice.Threads,
-		Memory:     o.Memory,
-		Device:     "fake GPU",
+		Kind:         FakeGPU,
+		FlashKernels: flash.All,
+		Name:         fmt.Sprint(FakeGPU, ":", o.fakeGPUs),
+		Threads:      b.choice.Threads,
+		Memory:       o.Memory,
+		Device:       "fake GPU",
 	}
 	c.Why = fmt.Sprintf("%s: the CPU in place of %s with %s (%s)", FakeGPU, english.Plural(o.fakeGPUs, "device", ""), size, b.choice.Why)
 	if c.Devices, err = o.usable(o.fakeGPUs); err != nil {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/gomlx/compute"
 
+	"carillon/internal/flash"
 	"carillon/internal/subprocess"
 )
 
@@ -42,8 +43,9 @@ type TestResult struct {
 	Unused        []string `json:"unused,omitempty"`         // a reason for each of the machine's devices that was not opened
 	Notes         []string `json:"notes,omitempty"`          // what the user should know about the devices
 
-	FlashWidth   int `json:"flash_width,omitempty"` // as in Choice
-	flashFailure string
+	// These are as in Choice.
+	FlashKernels flash.Kernels `json:"-"`
+	FlashFailure string        `json:"-"`
 }
 
 // Test checks a backend, given by its Choice.Name, in a separate process, because a device may crash or hang.
@@ -67,25 +69,23 @@ func (o Options) Test(ctx context.Context, name string) (TestResult, error) {
 	}
 
 	// Skip the test of flash attention on a TPU, which lacks it. Package model tells the user if a recipe asks for it.
-	isWorthTrying := o.TryFlashAttention && Choice{Kind: CUDA, Device: result.Device}.HasBF16()
+	kernels := Choice{Kind: CUDA, Device: result.Device}.NominalFlashKernels()
+	isWorthTrying := o.TryFlashAttention && kernels != 0
 	if !(o.FlashAttention || isWorthTrying) || strings.HasPrefix(name, TPU) {
 		return result, nil
 	}
 
-	process.command = append(process.command, "--flash-attention")
-	withFlash, err := process.on(result.Passed).result(ctx)
+	result.FlashKernels, err = process.on(result.Passed).workingKernels(ctx, kernels|flash.Usual)
 	switch {
 	case err == nil:
-		result.FlashWidth = withFlash.FlashWidth
 	case ctx.Err() != nil:
 		return result, ctx.Err()
-	case o.FlashAttention:
+	case o.FlashAttention && result.FlashKernels == 0:
 		return result, fmt.Errorf(
 			"%w: %w; set flash_attention: false, which is slower and needs more memory, and report it with the output of carillon doctor",
 			ErrFlashAttention, err)
 	default:
-		result.flashFailure = fmt.Sprintf("%v (%s), so this machine computes without it, which is slower and needs more memory; "+
-			"report it with the output of carillon doctor", ErrFlashAttention, oneLine(err))
+		result.FlashFailure = oneLine(err)
 	}
 	return result, nil
 }
@@ -197,7 +197,7 @@ func probeWith(ctx context.Context, args []string, stdin io.Reader, stdout, stde
 	flags.StringVar(&o.Name, "backend", "", "the device to test: cuda:FILE or tpu:FILE, or another backend")
 	flags.IntVar(&o.Threads, "threads", 0, "size of XLA's thread pool on the host")
 	flags.Var((*DeviceList)(&o.Devices), "use-devices", "device indices (default: all)")
-	flags.BoolVar(&o.FlashAttention, "flash-attention", false, "compare flash attention with plain attention instead")
+	flags.IntVar((*int)(&o.FlashKernels), "flash-kernels", 0, "compare these kernels of flash attention with plain attention instead")
 
 	if err := flags.Parse(args); err != nil {
 		return err
@@ -236,9 +236,8 @@ func probe(ctx context.Context, o Options, runReference probeFunc) (TestResult, 
 		Notes:         c.Notes,
 	}
 
-	if o.FlashAttention {
-		result.FlashWidth, err = be.testFlashAttention()
-		return result, err
+	if o.FlashKernels != 0 {
+		return result, be.testFlashAttention(o.FlashKernels)
 	}
 
 	o.Name = Go

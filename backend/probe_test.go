@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"os"
 	"path/filepath"
@@ -11,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"carillon/internal/flash"
 )
 
 // TestMain makes this program hang if the variable is set.
@@ -32,44 +35,59 @@ func TestAProbeIsGivenUpWithItsContext(t *testing.T) {
 }
 
 func TestFlashAttentionIsUsedOnlyIfItPasses(t *testing.T) {
-	const prober = `case "$*" in
-		*--flash-attention*) echo "{\"error\": \"$FLASH_ERROR\", \"flash_width\": 128}" ;;
+	// The last argument is the set of kernels. The process crashes if that has a broken one, or equals FLAKY.
+	const prober = `for kernels; do :; done
+	case "$*" in
+		*--flash-kernels*) [ $((kernels & BROKEN)) = 0 -a $kernels != $FLAKY ] && echo {} || { echo other bits >&2; exit 3; } ;;
 		*) echo "{\"passed\": [0], \"device\": \"$DEVICE\"}" ;;
 	esac`
 
-	device := "NVIDIA L4"
-	test := func(o Options, failure string) (TestResult, error) {
-		o.Prober = []string{"sh", "-c", prober, "prober"}
-		o.ProberEnv = []string{"FLASH_ERROR=" + failure, "DEVICE=" + device}
-		return o.Test(t.Context(), CUDA)
-	}
+	try := Options{TryFlashAttention: true}
+	need := Options{FlashAttention: true}
 
-	if r, err := test(Options{TryFlashAttention: true}, ""); err != nil || r.FlashWidth != 128 || r.flashFailure != "" {
-		t.Errorf("a good device gives %+v, %v", r, err)
-	}
-	if r, err := test(Options{}, ""); err != nil || r.FlashWidth != 0 {
-		t.Errorf("without the test, it gives %+v, %v", r, err)
-	}
+	for name, tt := range map[string]struct {
+		options                Options
+		device                 string
+		broken, flaky, want    flash.Kernels
+		wantFailure, wantError bool
+	}{
+		"a good device":      {options: try, device: "NVIDIA L4", want: flash.Usual},
+		"wide heads":         {options: try, device: "NVIDIA H100", want: flash.All},
+		"no test":            {device: "NVIDIA L4"},
+		"no bf16":            {options: try, device: "Tesla T4", broken: flash.All},
+		"a bad device":       {options: try, device: "NVIDIA L4", broken: flash.All, wantFailure: true},
+		"one bad kernel":     {options: try, device: "NVIDIA L4", broken: flash.Plain, want: flash.Windowed, wantFailure: true},
+		"it fails only once": {options: try, device: "NVIDIA L4", flaky: flash.Usual, wantFailure: true},
+		"needed":             {options: need, device: "NVIDIA L4", broken: flash.All, wantError: true},
+		"needed, one bad":    {options: need, device: "NVIDIA L4", broken: flash.Windowed, want: flash.Plain, wantFailure: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := tt.options
+			o.Prober = []string{"sh", "-c", prober, "prober"}
+			o.ProberEnv = []string{fmt.Sprint("BROKEN=", tt.broken), fmt.Sprint("FLAKY=", tt.flaky), "DEVICE=" + tt.device}
 
-	r, err := test(Options{TryFlashAttention: true}, "other bits")
-	if err != nil || r.FlashWidth != 0 || !strings.Contains(r.flashFailure, "(other bits), so this machine computes without it") {
-		t.Errorf("a bad device gives %+v, %v", r, err)
-	}
+			r, err := o.Test(t.Context(), CUDA)
+			if tt.wantError {
+				wantError(t, err, "other bits; set flash_attention: false")
+				return
+			}
 
-	_, err = test(Options{FlashAttention: true}, "other bits")
-	wantError(t, err, "other bits; set flash_attention: false")
-
-	device = "Tesla T4"
-	if r, err := test(Options{TryFlashAttention: true}, "no bf16"); err != nil || r.FlashWidth != 0 || r.flashFailure != "" {
-		t.Errorf("a device without bf16 gives %+v, %v", r, err)
+			if err != nil || r.FlashKernels != tt.want || strings.Contains(r.FlashFailure, "other bits") != tt.wantFailure {
+				t.Errorf("got %+v, %v; want the kernels %b, and a failure: %t", r, err, tt.want, tt.wantFailure)
+			}
+		})
 	}
 }
 
 func TestTheWidestHeadsOfFlashAttention(t *testing.T) {
-	for device, want := range map[string]int{
-		"Tesla T4": 0, "NVIDIA A100-SXM4-80GB": 128, "NVIDIA GeForce RTX 5090": 128, "NVIDIA H100 80GB HBM3": 256, "NVIDIA B200": 256,
+	for device, want := range map[string]flash.Kernels{
+		"Tesla T4":                0,
+		"NVIDIA A100-SXM4-80GB":   flash.Usual,
+		"NVIDIA GeForce RTX 5090": flash.Usual,
+		"NVIDIA H100 80GB HBM3":   flash.All,
+		"NVIDIA B200":             flash.All,
 	} {
-		if got := (Choice{Kind: CUDA, Device: device}).NominalFlashWidth(); got != want {
+		if got := (Choice{Kind: CUDA, Device: device}).NominalFlashKernels(); got != want {
 			t.Errorf("%s: %d, want %d", device, got, want)
 		}
 	}

@@ -2,7 +2,10 @@ package backend
 
 import (
 	"cmp"
+	"context"
 	"math"
+	"slices"
+	"strconv"
 
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
@@ -25,38 +28,64 @@ const (
 	flashWindow  = 200
 )
 
-// testFlashAttention returns the largest head dimension that works on all devices. Wide heads have kernels of their own, and if only
-// those fail, the usual ones are still used.
-func (b *Backend) testFlashAttention() (width int, _ error) {
-	width = max(flash.UsualWidth, b.choice.NominalFlashWidth())
-	for _, device := range b.Devices() {
-		if err := tryFlashAttention(device.Compute(), narrowHead); err != nil {
-			return 0, err
-		}
-		if width > flash.UsualWidth && tryFlashAttention(device.Compute(), width) != nil {
-			width = flash.UsualWidth
+// workingKernels returns those of the kernels that pass their test, and the error of another one. Usually one process tests them all.
+// If it fails, each gets its own, because a kernel that a job does not need must not take the others from it, even by a crash.
+func (p probeProcess) workingKernels(ctx context.Context, kernels flash.Kernels) (passed flash.Kernels, failure error) {
+	test := func(k flash.Kernels) error {
+		only := p
+		only.command = append(slices.Clone(p.command), "--flash-kernels", strconv.Itoa(int(k)))
+		_, err := only.result(ctx)
+		return err
+	}
+
+	if failure = test(kernels); failure == nil {
+		return kernels, nil
+	}
+
+	var errs []error
+	for _, k := range kernels.List() {
+		if err := test(k); err != nil {
+			errs = append(errs, err)
+		} else {
+			passed |= k
 		}
 	}
-	return width, nil
+
+	// A failure that does not repeat may have been one of other bits, so nothing can be trusted then.
+	if errs == nil {
+		return 0, failure
+	}
+	return passed, errs[0]
 }
 
-// tryFlashAttention tests flash attention and its gradients, with and without a window. They must give the same bits in every run, and
+// testFlashAttention tests kernels of flash attention and their gradients on all devices. They must give the same bits in every run, and
 // be close to the results of plain attention in float32.
-func tryFlashAttention(b compute.Backend, width int) error {
-	for _, window := range []int{0, flashWindow} {
-		fused, plain, err := runAttentions(b, width, window)
-		if err != nil {
-			return err
-		}
-		if _, err := compareOutputs(fused, plain[0]); err != nil {
-			return err
+func (b *Backend) testFlashAttention(kernels flash.Kernels) error {
+	for _, device := range b.Devices() {
+		for _, k := range kernels.List() {
+			fused, plain, err := runAttentions(device.Compute(), k)
+			if err != nil {
+				return err
+			}
+			if _, err := compareOutputs(fused, plain[0]); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
 }
 
-func runAttentions(b compute.Backend, width, window int) (fused, plain [][]probeOutput, err error) {
-	o := flash.Options{Scale: 2 / math.Sqrt(float64(width)), Window: window}
+func runAttentions(b compute.Backend, kernel flash.Kernels) (fused, plain [][]probeOutput, err error) {
+	width := narrowHead
+	if !flash.Usual.Has(kernel) {
+		width = flash.WideWidth
+	}
+
+	o := flash.Options{Scale: 2 / math.Sqrt(float64(width))}
+	if kernel == flash.KernelFor(width, flashWindow) {
+		o.Window = flashWindow
+	}
+
 	inputs := func() []any { return flashInputs(width) }
 	if plain, err = runGraph(b, 1, withGradients(plainAttention, o), inputs, flashOutputs); err != nil {
 		return nil, nil, err

@@ -13,6 +13,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
+	"carillon/internal/flash"
 	"carillon/internal/floatbytes"
 )
 
@@ -148,18 +149,19 @@ func runGraph[Func ExecGraphFn](
 	return runs, nil
 }
 
-// RunTestGraphs runs the programs of the device test once, and ignores their results. On a backend that compiles
-// programs for an absent device without computing anything, this checks that they compile.
-func RunTestGraphs(b *Backend) error {
+// RunTestGraphs runs the programs of the device test once, with the given kernels of flash attention, and ignores their results. On a
+// backend that compiles programs for an absent device without computing anything, this checks that they compile.
+func RunTestGraphs(b *Backend, kernels flash.Kernels) error {
 	if _, err := runProbeGraph(b.compute, 1); err != nil {
 		return err
 	}
-	if b.Kind() == TPU {
-		return nil
-	}
 
-	_, _, err := runAttentions(b.compute, narrowHead, flashWindow)
-	return err
+	for _, k := range kernels.List() {
+		if _, _, err := runAttentions(b.compute, k); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // compareOutputs returns an error if an output differs from want by more than its tolerance, or if the runs differ

@@ -175,6 +175,11 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ memory
 		env.Note("settings for this device: " + j.DeviceSettings().String())
 	}
 
+	if j.FlashFailure != "" {
+		env.Note(j.FlashFailure)
+	}
+	choice.FlashFailure = "" // The nodes need not repeat it.
+
 	// A resumed job cannot change its settings.
 	if backend.IsDevice(choice.Kind) && !p.Resume {
 		for _, text := range estimate.LocalWarnings(p, j, choice) {

@@ -2,11 +2,13 @@ package model
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 
 	"carillon/backend"
 	"carillon/backend/offload"
+	"carillon/internal/flash"
 	"carillon/job"
 )
 
@@ -37,14 +39,21 @@ func (s Settings) DeviceSettings() job.DeviceSettings {
 //
 // The result can change bits, so it depends only on the job and on the kind of device, and never on the number of devices or on
 // their free memory. On the host, it is float32 without gradient checkpointing.
-func (s Settings) ForBackend(c backend.Choice, recorded *job.DeviceSettings) (_ Settings, err error) {
+func (s Settings) ForBackend(c backend.Choice, recorded *job.DeviceSettings) (Settings, error) {
 	if !backend.IsDevice(c.Kind) || (recorded != nil && recorded.BF16 && !c.HasBF16()) {
 		recorded = nil
 	}
 
 	hasFlash, err := s.flashAttentionOn(c, recorded)
-	if err != nil {
+	switch {
+	case err == nil:
+	case !errors.Is(err, backend.ErrFlashAttention):
 		return s, err
+	case s.NeedsFlashAttention():
+		return s, job.BadInput(fmt.Errorf("%w; set flash_attention: false, and report it with the output of carillon doctor", err))
+	default:
+		s.FlashFailure = fmt.Sprintf("%v, so this machine computes without it, which is slower and needs more memory; "+
+			"report it with the output of carillon doctor", err)
 	}
 
 	if recorded != nil {
@@ -54,16 +63,20 @@ func (s Settings) ForBackend(c backend.Choice, recorded *job.DeviceSettings) (_ 
 	}
 
 	s.DeviceDefaults = job.DeviceSettings{BF16: c.HasBF16() && !s.Mixed, FlashAttention: hasFlash}
-	if s.GradientCheckpointing == nil && c.NominalMemory > 0 {
-		usable := int64(backend.UsableMemory(float64(c.NominalMemory)))
-		s.DeviceDefaults.GradientCheckpointingFrom, err = s.shortestOffloadedLength(c.Kind, usable)
+	if s.GradientCheckpointing != nil || c.NominalMemory == 0 {
+		return s, nil
 	}
+
+	usable := int64(backend.UsableMemory(float64(c.NominalMemory)))
+	s.DeviceDefaults.GradientCheckpointingFrom, err = s.shortestOffloadedLength(c.Kind, usable)
 	return s, err
 }
 
-// flashAttentionOn reports whether a job gets flash attention on a backend. It returns an error if the recipe asks for it in vain.
+// flashAttentionOn reports whether a job gets flash attention on a backend that has tested it. The error says that a kernel which the job
+// would use has failed that test, or that the recipe asks for flash attention with a model that cannot use it.
 func (s Settings) flashAttentionOn(c backend.Choice, recorded *job.DeviceSettings) (bool, error) {
-	if !c.HasFlashAttention() || !(s.NeedsFlashAttention() || s.spec().WantsFlashAttention(recorded)) {
+	isTested := c.FlashKernels != 0 || c.FlashFailure != ""
+	if !isTested || !c.HasBF16() || !(s.NeedsFlashAttention() || s.spec().WantsFlashAttention(recorded)) {
 		return false, nil
 	}
 
@@ -72,17 +85,21 @@ func (s Settings) flashAttentionOn(c backend.Choice, recorded *job.DeviceSetting
 		return false, err
 	}
 
-	obstacle := facts.FlashObstacleOn(c)
-	if obstacle != "" && s.NeedsFlashAttention() {
+	switch obstacle := facts.FlashObstacleOn(c); {
+	case obstacle != "" && s.NeedsFlashAttention():
 		return false, job.BadInput(fmt.Errorf("flash_attention is true, but %s; set it to false", obstacle))
+	case obstacle != "":
+		return false, nil
+	case !c.FlashKernels.Has(facts.FlashKernels):
+		return false, fmt.Errorf("%w (%s)", backend.ErrFlashAttention, c.FlashFailure)
 	}
-	return obstacle == "", nil
+	return true, nil
 }
 
-// FlashObstacleOn says why the job cannot use the flash attention that a backend has, or returns "".
+// FlashObstacleOn says why the job cannot use flash attention on a kind of GPU that has it, or returns "".
 func (f Facts) FlashObstacleOn(c backend.Choice) string {
-	if f.FlashObstacle == "" && f.FlashWidth > c.FlashWidth {
-		return fmt.Sprintf("the model's heads are %d wide, and it takes up to %d on this GPU", f.FlashWidth, c.FlashWidth)
+	if f.FlashObstacle == "" && !(c.FlashKernels | c.NominalFlashKernels()).Has(f.FlashKernels) {
+		return fmt.Sprintf("the model's heads are %d wide, and it takes up to %d on this GPU", flash.WideWidth, flash.UsualWidth)
 	}
 	return f.FlashObstacle
 }

@@ -1,9 +1,15 @@
 package model
 
 import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"carillon/backend"
+	"carillon/internal/flash"
+	"carillon/internal/tokenizer/tokenizertest"
 	"carillon/job"
 	"carillon/job/layout"
 	"carillon/job/tasks"
@@ -61,38 +67,55 @@ func TestUnsetKeysFollowTheKindOfDevice(t *testing.T) {
 }
 
 func TestFlashAttentionFollowsTheDevicesTest(t *testing.T) {
-	passed := backend.Choice{Kind: backend.CUDA, FlashWidth: 128}
-	failed := backend.Choice{Kind: backend.CUDA}
-	narrow := backend.Choice{Kind: backend.CUDA, FlashWidth: 4}
+	passed := backend.Choice{Kind: backend.CUDA, FlashKernels: flash.Usual}
+	failed := backend.Choice{Kind: backend.CUDA, FlashFailure: "other bits"}
+	noWindow := backend.Choice{Kind: backend.CUDA, FlashKernels: flash.Plain, FlashFailure: "other bits"}
+	hopper := backend.Choice{Kind: backend.CUDA, Device: "NVIDIA H100", FlashKernels: flash.All}
+
 	with := &job.DeviceSettings{BF16: true, FlashAttention: true}
 	without := &job.DeviceSettings{BF16: true}
 
+	headsOf := func(width string) string { return strings.Replace(deepLlama, "{", `{"head_dim": `+width+", ", 1) }
+
 	for name, tt := range map[string]struct {
-		on       backend.Choice
-		method   string
-		tokens   int
-		recorded *job.DeviceSettings
-		want     bool
+		on             backend.Choice
+		config, method string
+		tokens         int
+		recorded       *job.DeviceSettings
+		want, warns    bool
 	}{
-		"a new job":           {on: passed, method: "full", tokens: 512, want: true},
-		"it fails":            {on: failed, method: "full", tokens: 512},
-		"wide heads":          {on: narrow, method: "full", tokens: 512},
-		"short lanes":         {on: passed, method: "full", tokens: 256},
-		"prefix tuning":       {on: passed, method: "prefix", tokens: 512},
-		"resumed":             {on: passed, method: "full", tokens: 512, recorded: with, want: true},
-		"resumed without it":  {on: passed, method: "full", tokens: 512, recorded: without},
-		"resumed, and failed": {on: failed, method: "full", tokens: 512, recorded: with},
+		"a new job":                  {on: passed, want: true},
+		"it fails":                   {on: failed, warns: true},
+		"another kernel fails":       {on: noWindow, want: true},
+		"its window fails":           {on: noWindow, config: slidingLlama, warns: true},
+		"wide heads":                 {on: passed, config: headsOf("256")},
+		"wide heads on Hopper":       {on: hopper, config: headsOf("256"), want: true},
+		"heads in between":           {on: hopper, config: headsOf("192")},
+		"short lanes":                {on: passed, tokens: 256},
+		"prefix tuning":              {on: passed, method: "prefix"},
+		"it fails, and is of no use": {on: failed, method: "prefix"},
+		"resumed":                    {on: passed, recorded: with, want: true},
+		"resumed without it":         {on: passed, recorded: without},
+		"resumed, and failed":        {on: failed, recorded: with, warns: true},
 	} {
 		var s Settings
-		s.BaseModel = "testdata/llama"
+		s.BaseModel = t.TempDir()
+		check(t, os.WriteFile(filepath.Join(s.BaseModel, "config.json"), []byte(cmp.Or(tt.config, deepLlama)), 0o644))
+		check(t, tokenizertest.Write(s.BaseModel, "", 257, "</s>"))
+
+		s.ReinitWeights = true
 		s.TaskType = tasks.CausalLM
-		s.Method = tt.method
+		s.Method = cmp.Or(tt.method, "full")
 		s.Prefix = &job.Prefix{NumVirtualTokens: 3}
-		s.Layout = layout.Plan{Sizes: []layout.Size{{Tokens: tt.tokens}}, Longest: layout.Size{Tokens: 32}, Examples: 16, Texts: 16}
+		sizes := []layout.Size{{Tokens: cmp.Or(tt.tokens, 512)}}
+		s.Layout = layout.Plan{Sizes: sizes, Longest: layout.Size{Tokens: 8}, Examples: 16, Texts: 16}
 
 		s, err := s.ForBackend(tt.on, tt.recorded)
 		if got := s.DeviceSettings().FlashAttention; got != tt.want || err != nil {
 			t.Errorf("%s: flash attention is %v, %v; want %v", name, got, err, tt.want)
+		}
+		if strings.Contains(s.FlashFailure, "(other bits), so this machine computes without it") != tt.warns {
+			t.Errorf("%s: the warning is %q; want one: %t", name, s.FlashFailure, tt.warns)
 		}
 	}
 }

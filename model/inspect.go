@@ -10,6 +10,7 @@ import (
 	"carillon/backend"
 	"carillon/families"
 	"carillon/internal/bounded"
+	"carillon/internal/flash"
 	"carillon/internal/hub"
 	"carillon/internal/tokenizer"
 	"carillon/job"
@@ -21,16 +22,16 @@ import (
 // Facts describes a base model and a method. The facts are found without running the model.
 type Facts struct {
 	Config
-	Trainables    []Param   // the tensors that the method trains, in their order in the flat parameter vector
-	TrainableSize int       // the number of trainable parameters
-	Total         int       // the number of all parameters, including those that the method and the head add
-	Weights       Footprint // the memory of all parameters in inference, which ignores the setting bf16
-	VirtualTokens int       // the number of positions that prompt tuning or prefix tuning occupies
-	Memory        Memory    // the memory that a gradient needs
-	FlashObstacle string    // why the model or the method cannot use flash attention, or ""
-	FlashWidth    int       // the head dimension that flash attention would get
-	HeadNote      string    // a message about what happens to the base model's task head, or ""
-	NewPooler     bool      // whether the task needs a pooler layer, such as BERT's, that the model's files lack
+	Trainables    []Param       // the tensors that the method trains, in their order in the flat parameter vector
+	TrainableSize int           // the number of trainable parameters
+	Total         int           // the number of all parameters, including those that the method and the head add
+	Weights       Footprint     // the memory of all parameters in inference, which ignores the setting bf16
+	VirtualTokens int           // the number of positions that prompt tuning or prefix tuning occupies
+	Memory        Memory        // the memory that a gradient needs
+	FlashObstacle string        // why the model or the method cannot use flash attention, or ""
+	FlashKernels  flash.Kernels // those that flash attention would use
+	HeadNote      string        // a message about what happens to the base model's task head, or ""
+	NewPooler     bool          // whether the task needs a pooler layer, such as BERT's, that the model's files lack
 
 	// Hash returns the result of HashDir. Its first call reads all weights, which takes a minute for a large model.
 	Hash func() ([sha256.Size]byte, error)
@@ -266,7 +267,7 @@ func (f *Facts) declare(m *Model, settings Settings, fn func(*Session) error) er
 	f.HeadNote = task.headNote(m.arch, job.MethodNamed(settings.Method))
 	f.NewPooler = m.missingPooler(o.decls) != nil
 	f.FlashObstacle = o.params.FlashObstacle()
-	f.FlashWidth = o.params.FlashWidth()
+	f.FlashKernels = o.params.FlashKernels()
 
 	s := m.newSession(method, task, o)
 	if err := s.addTerms(settings); err != nil {

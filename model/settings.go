@@ -18,6 +18,8 @@ type Settings struct {
 
 	// DeviceDefaults apply where the recipe leaves bf16, flash_attention or gradient_checkpointing unset. ForBackend chooses them.
 	DeviceDefaults job.DeviceSettings
+	// FlashFailure is a warning if ForBackend has left flash attention off only because it has failed the device's test.
+	FlashFailure string
 	// Mixed says that other kinds of backend may share the job.
 	Mixed bool
 

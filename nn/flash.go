@@ -10,10 +10,10 @@ import (
 
 // flashState records whether a graph should use flash attention, and whether it can.
 type flashState struct {
-	on       bool   // whether UseFlashAttention was called
-	asked    bool   // whether the graph has a decoder-only model's self-attention
-	width    int    // the largest dimension of its heads
-	obstacle string // why flash attention cannot be used, or ""
+	on       bool          // whether UseFlashAttention was called
+	asked    bool          // whether the graph has a decoder-only model's self-attention
+	kernels  flash.Kernels // those that it would use
+	obstacle string        // why flash attention cannot be used, or ""
 }
 
 // UseFlashAttention makes SelfAttention use flash attention where it can.
@@ -30,8 +30,8 @@ func (p Params) FlashObstacle() string {
 	return p.b.flash.obstacle
 }
 
-// FlashWidth returns the largest head dimension that flash attention would get in the graph so far.
-func (p Params) FlashWidth() int { return p.b.flash.width }
+// FlashKernels returns the kernels that flash attention would use in the graph so far.
+func (p Params) FlashKernels() flash.Kernels { return p.b.flash.kernels }
 
 // checkFlash records whether a self-attention with heads of the given width could use flash attention.
 func (p Params) checkFlash(sc Scores, width int) {
@@ -41,15 +41,18 @@ func (p Params) checkFlash(sc Scores, width int) {
 
 	state := &p.b.flash
 	state.asked = true
-	state.width = max(state.width, width)
+
+	kernel := flash.KernelFor(width, sc.Window)
+	state.kernels |= kernel
 
 	switch {
 	case p.b.added != nil:
 		state.obstacle = "it takes no extra keys, which method prefix adds"
 	case sc.Cap != 0:
 		state.obstacle = "it cannot cap the scores, as this model does"
-	case width%8 != 0 || width > flash.MaxWidth:
-		state.obstacle = fmt.Sprintf("the model's heads are %d wide, and it takes multiples of 8 up to %d", width, flash.MaxWidth)
+	case kernel == 0:
+		state.obstacle = fmt.Sprintf("the model's heads are %d wide, and it takes multiples of 8 up to %d, or %d",
+			width, flash.UsualWidth, flash.WideWidth)
 	}
 }
 

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"math"
 
-	"carillon/internal/flash"
-
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
+
+	"carillon/internal/flash"
 )
 
 // function emulates a GPU's bfloat16 matmul and flash attention with float32 operations.
@@ -52,7 +52,8 @@ func (f function) DotGeneral(
 	return y, nil
 }
 
-// FusedScaledDotProductAttention implements compute.Function for bfloat16 [B, H, T, d] with a causal mask. Lengths and a window are optional.
+// FusedScaledDotProductAttention implements compute.Function for bfloat16 [B, H, T, d] with a causal mask. Lengths and a window are
+// optional.
 func (f function) FusedScaledDotProductAttention(
 	q, k, v compute.Value, layout compute.AttentionAxesLayout, c *compute.ScaledDotProductAttentionConfig,
 ) (y compute.Value, states []compute.Value, err error) {

@@ -68,7 +68,7 @@ func (a *agent) startNode(s NodeStart, spec job.Spec) (*subprocess.Process, erro
 	}
 	a.log.Info("backend", "device", d.Name, "why", choice.Why)
 	if choice.FlashFailure != "" {
-		a.log.Warn(choice.FlashFailure, "device", d.Name)
+		a.log.Warn(backend.ErrFlashAttention.Error(), "device", d.Name, "why", choice.FlashFailure)
 	}
 
 	args, err := a.nodeArgs(s, choice)

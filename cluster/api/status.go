@@ -71,7 +71,7 @@ type NodeStatus struct {
 
 	XLAFlags string `json:"xla_flags,omitempty"` // the user's own XLA flags on this node, from CARILLON_XLA_FLAGS
 
-	// FlashFailure says why flash attention has failed its test on the node's devices, if it has.
+	// FlashFailure is a warning if the job's flash attention has failed its test on the node's devices.
 	FlashFailure string `json:"flash_failure,omitempty"`
 
 	// Placement says where the node keeps the optimizer state, and why. It is "" for a job with few trainable parameters, or on a CPU.

@@ -114,8 +114,8 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	flags.StringVar(&cfg.Backend.CacheDir, "plugins", "", "directory for the backend's plugins")
 	flags.BoolVar(&cfg.Backend.Offline, "offline", false, "never download a plugin")
 	flags.BoolVar(&cfg.Backend.Tried, "tried", false, "the parent process has tested the device already")
-	flags.IntVar(&cfg.Backend.FlashWidth, "flash-width", 0, "the largest head dimension with which flash attention has passed that test")
-	flags.StringVar(&cfg.Backend.FlashFailure, "flash-failure", "", "why flash attention has failed that test, for the job's owner")
+	flags.IntVar((*int)(&cfg.Backend.FlashKernels), "flash-kernels", 0, "the kernels of flash attention that have passed that test")
+	flags.StringVar(&cfg.Backend.FlashFailure, "flash-failure", "", "why another one has failed it")
 
 	flags.Func("drill", "a drill for this node; may be repeated", func(s string) error {
 		d, err := job.ParseDrills(s)

@@ -160,7 +160,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 		Kind:         be.Choice().DeviceKind(),
 		Fingerprint:  hex.EncodeToString(fingerprint[:]),
 		XLAFlags:     flags,
-		FlashFailure: be.Choice().FlashFailure,
+		FlashFailure: settings.FlashFailure,
 		Timeline:     startTimeline(be),
 	}
 	if backend.IsDevice(be.Kind()) {

@@ -31,7 +31,7 @@ type Model struct {
 	Fingerprint    string              // the compute backend's fingerprint, in hex
 	DeviceSettings *job.DeviceSettings // nil on a CPU
 	XLAFlags       string              // the extra flags that the user has set for XLA, or ""
-	FlashFailure   string              // as in backend.Choice
+	FlashFailure   string              // as in model.Settings
 	Timeline       *timeline.Recorder  // records a performance trace; nil unless CARILLON_TRACE is set
 }
 

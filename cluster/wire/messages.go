@@ -77,7 +77,7 @@ type NodeHeartbeat struct {
 	XLAFlags    string `json:"xla_flags,omitempty"`   // the user's XLA flags, which are part of the fingerprint
 	Identity    string `json:"identity,omitempty"`    // the job's identity, in hex
 
-	// FlashFailure says why flash attention has failed its test on the node's devices, if it has.
+	// FlashFailure is a warning if the job's flash attention has failed its test on the node's devices.
 	FlashFailure string `json:"flash_failure,omitempty"`
 
 	// DeviceSettings are those with which the fingerprint was computed, and nil on a CPU.

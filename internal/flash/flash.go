@@ -9,12 +9,6 @@ import (
 	"github.com/gomlx/gomlx/support/exceptions"
 )
 
-// These are the largest head dimensions that cuDNN accepts: on every GPU on which it runs, and on a Hopper or Blackwell for data centers.
-const (
-	UsualWidth = 128
-	MaxWidth   = 256
-)
-
 // WithCapability returns a copy of a backend's capabilities that includes flash attention and its gradient.
 func WithCapability(c compute.Capabilities) compute.Capabilities {
 	c = c.Clone()

@@ -5,10 +5,10 @@ import (
 	"strconv"
 	"strings"
 
-	"carillon/internal/flash"
-
 	"github.com/gomlx/compute/dtypes"
 	. "github.com/gomlx/gomlx/core/graph"
+
+	"carillon/internal/flash"
 )
 
 // Kernel describes the cost of one GPU kernel: an operation together with the elementwise operations that are fused

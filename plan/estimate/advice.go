@@ -69,7 +69,7 @@ var (
 		applies: func(j setup) bool {
 			m := j.memoryPlan
 			isTurnedOff := m.FlashAttention != nil && !*m.FlashAttention
-			return isTurnedOff && m.DeviceSettings().BF16 && j.backend.NominalFlashWidth() > 0 && j.flashObstacle() == ""
+			return isTurnedOff && m.DeviceSettings().BF16 && j.backend.NominalFlashKernels() != 0 && j.flashObstacle() == ""
 		},
 		enable: func(m *memory.Plan) { m.FlashAttention = new(true) },
 	}
@@ -218,19 +218,14 @@ func (j setup) kernelAdvice() string {
 // attentionNote says why a decoder lacks the flash attention that its GPU has.
 func (j setup) attentionNote() string {
 	p := j.plan
-	isWanted := j.backend.NominalFlashWidth() > 0 && p.Spec.WantsFlashAttention(p.DeviceSettings)
+	isWanted := j.backend.NominalFlashKernels() != 0 && p.Spec.WantsFlashAttention(p.DeviceSettings)
 	if !isWanted || !model.Traits(p.Spec.BaseModel).Causal || j.flashObstacle() == "" {
 		return ""
 	}
 	return "the job has no flash attention, because " + j.flashObstacle()
 }
 
-// flashObstacle is model.Facts.FlashObstacleOn, also for a GPU that has not tested flash attention.
-func (j setup) flashObstacle() string {
-	c := j.backend
-	c.FlashWidth = cmp.Or(c.FlashWidth, c.NominalFlashWidth())
-	return j.plan.Base.FlashObstacleOn(c)
-}
+func (j setup) flashObstacle() string { return j.plan.Base.FlashObstacleOn(j.backend) }
 
 // betterMachines holds the advice for each resource that can be the bottleneck of a step.
 var betterMachines = map[string]string{

@@ -43,7 +43,7 @@ func newSetup(p *plan.Plan, m steptime.Machines) (setup, error) {
 		Memory:        int64(backend.UsableMemory(m.Device.Memory)),
 		NominalMemory: int64(m.Device.Memory),
 	}
-	c.FlashWidth = c.NominalFlashWidth()
+	c.FlashKernels = c.NominalFlashKernels()
 
 	planned, err := memoryPlanOn(p, m, c)
 	if err != nil {

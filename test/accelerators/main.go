@@ -86,7 +86,8 @@ func runTarget(ctx context.Context, name string) error {
 		cases = slices.DeleteFunc(cases, isAttentionCase)
 	}
 
-	err := t.report("the device test", "accepted", backend.RunTestGraphs(newRun(t).backend))
+	kernels := backend.Choice{Kind: t.kind, Device: strings.ToUpper(t.name)}.NominalFlashKernels()
+	err := t.report("the device test", "accepted", backend.RunTestGraphs(newRun(t).backend, kernels))
 	for _, c := range cases {
 		if isAttentionCase(c) {
 			r, failure := runAttention(t, c)

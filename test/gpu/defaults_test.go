@@ -164,7 +164,7 @@ func TestAJobStartsWithoutFlashAttentionThatFailsItsTest(t *testing.T) {
 	got := newMachine(t, "l4", "CUDAEMU_CUDNN_FAILS=1").train(j)
 
 	checkDeviceSettings(t, got, job.DeviceSettings{BF16: true})
-	if n := strings.Count(got.output, "n1: "+backend.ErrFlashAttention.Error()); n != 1 {
+	if n := strings.Count(got.output, backend.ErrFlashAttention.Error()); n != 1 {
 		t.Errorf("the output names the failure %d times; want once:\n%s", n, got.output)
 	}
 }

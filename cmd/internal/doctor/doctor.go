@@ -143,7 +143,10 @@ func (d *doctor) testBackend(ctx context.Context) (backend.Choice, bool) {
 
 	if mayHaveFlashAttention(c) {
 		o.FlashAttention = true
-		_, err = o.Test(ctx, c.Name)
+		result, err = o.Test(ctx, c.Name)
+		if err == nil && result.FlashFailure != "" {
+			err = fmt.Errorf("it fails with a sliding window, without one, or with wide heads: %s", result.FlashFailure)
+		}
 		d.check("flash attention", "the same bits in each run, and close to standard attention", err)
 	}
 	return c, true
