@@ -29,6 +29,7 @@ type rowSet struct {
 type rowSummary struct {
 	Outlines []rowOutline
 	Sample   []shard.Example // some of the training rows
+	Largest  shard.Example   // the one with the most tokens
 
 	Counts        Report              // only the counts of examples and tokens, and ModelWarnings
 	RecordLengths recipe.LengthCounts // lengths before dropping or truncation, excluding plain text
@@ -180,6 +181,8 @@ type rowCounter struct {
 	t       *exampleTokenizer
 	lengths []int // the training examples' lengths
 	err     error // set if a row is invalid
+
+	largestSize int // the tokens of Largest
 }
 
 func newRowCounter(rows *rowSet, t *exampleTokenizer) *rowCounter {

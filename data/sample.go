@@ -1,8 +1,10 @@
 package data
 
 import (
+	"context"
 	"slices"
 
+	"carillon/data/cache"
 	"carillon/job"
 	"carillon/job/layout"
 	"carillon/job/recipe"
@@ -23,8 +25,14 @@ func sampleSize(sequenceLen int) int {
 	return min(max(tokens/max(1, sequenceLen), fewest), most)
 }
 
-// addToSample gives the newest training row the same chance as all earlier ones (reservoir sampling), whatever the job's seed is.
+// addToSample gives the newest training row the same chance as all earlier ones (reservoir sampling), whatever the job's seed is. It
+// also keeps the largest row.
 func (c *rowCounter) addToSample(x shard.Example) {
+	if size := sizeOf(x, c.Counts.Task); size > c.largestSize {
+		c.Largest = copyOf(x)
+		c.largestSize = size
+	}
+
 	seen := c.Counts.Train
 
 	at := len(c.Sample)
@@ -33,35 +41,62 @@ func (c *rowCounter) addToSample(x shard.Example) {
 	} else if at = int(rng.NewKey(0, rng.ForBuckets).Uint32(uint64(seen)) % uint32(seen)); at >= size {
 		return
 	}
-
-	c.Sample[at] = shard.Example{
-		Tokens: slices.Clone(x.Tokens),
-		Labels: slices.Clone(x.Labels),
-		Starts: slices.Clone(x.Starts),
-		Group:  x.Group,
-	}
+	c.Sample[at] = copyOf(x)
 }
 
-// Sample returns what the model reads of some training rows. A replayed dataset has the share of them that it has of an epoch.
-func (t *Tokenized) Sample(spec job.Spec) []layout.Example {
-	own := t.sets[0].Sample
-	rows := slices.Clone(own)
+// sizeOf returns the tokens of a row's texts and of its target.
+func sizeOf(x shard.Example, task tasks.Task) (tokens int) {
+	for _, row := range x.Rows(task) {
+		tokens += len(row.Tokens)
+	}
+	if task == tasks.Seq2SeqLM {
+		tokens += len(x.Labels)
+	}
+	return tokens
+}
 
-	fractions := t.settings.Fractions()
-	var replayed []float64
-	ownFraction := 1.0
-	for i, d := range t.settings.Datasets {
-		if d.Replay {
-			replayed = append(replayed, fractions[i+1])
-			ownFraction -= fractions[i+1]
+// copyOf returns what a sample keeps of a row.
+func copyOf(x shard.Example) shard.Example {
+	return shard.Example{Tokens: slices.Clone(x.Tokens), Labels: slices.Clone(x.Labels), Starts: slices.Clone(x.Starts), Group: x.Group}
+}
+
+// Sample returns what the model reads of some training rows, each about as often as the job draws it.
+func (t *Tokenized) Sample(ctx context.Context, spec job.Spec) (s recipe.Sample, err error) {
+	largest := slices.MaxFunc(t.sets, func(a, b *rowSet) int { return sizeOf(a.Largest, t.info.Task) - sizeOf(b.Largest, t.info.Task) })
+	s.Largest = textsOf([]shard.Example{largest.Largest}, t.info, spec)[0]
+
+	rows := t.sets[0].Sample
+	s.AreDraws = !spec.IsFitted() && (t.pools != nil || spec.SamplerConfig().Balanced)
+	if s.AreDraws {
+		if rows, err = t.firstDraws(ctx, spec.SamplerConfig().Balanced); err != nil {
+			return s, err
 		}
 	}
 
-	for i, set := range t.sets[1:] {
-		n := 1 + int(min(float64(len(own))*replayed[i]/ownFraction, float64(len(set.Sample))))
-		rows = append(rows, set.Sample[:min(n, len(set.Sample))]...)
-	}
-	return textsOf(rows, t.info, spec)
+	s.Examples = textsOf(rows, t.info, spec)
+	s.Mean = meanSizes(s.Examples)
+	return s, nil
+}
+
+// firstDraws returns a sample for a job that draws some rows more often than others.
+func (t *Tokenized) firstDraws(ctx context.Context, balanced bool) ([]shard.Example, error) {
+	return cache.Value(t.cache(), t.key("draws"), func() ([]shard.Example, error) {
+		draws := t.Index.FirstDraws(sampleSize(t.sets[0].packing.length), balanced)
+
+		positions := map[int][]int{} // by the row's index
+		for position, row := range draws {
+			positions[row] = append(positions[row], position)
+		}
+
+		sample := make([]shard.Example, len(draws))
+		err := t.EachRow(ctx, "drawing a sample", func(i int, row Row) error {
+			for _, position := range positions[i] {
+				sample[position] = copyOf(row.Example)
+			}
+			return nil
+		})
+		return sample, err
+	})
 }
 
 // textsOf returns what a job's model reads of some rows.

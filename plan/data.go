@@ -233,7 +233,12 @@ func (p *Plan) describeRows(ctx context.Context, _ run.Env) (err error) {
 		}
 	}
 
-	facts.Sample = p.tokenized.Sample(p.Spec)
+	if facts.Sample, err = p.tokenized.Sample(ctx, p.Spec); err != nil {
+		return err
+	}
+	if facts.Sample.AreDraws && facts.Mean.Whole > 0 {
+		facts.Mean = facts.Sample.Mean // It was measured without the weights.
+	}
 	facts.Longest.Example, facts.Longest.Target = p.Index().Longest()
 
 	// The memory estimate in p.Base depends on the shapes of the lanes, which were unknown until now, so inspect the model again.

@@ -12,7 +12,7 @@ import (
 func (p *Plan) SimulateLanes(spec job.Spec) []layout.Load { return recipe.SimulateLanes(spec, p.facts) }
 
 // HasLanes reports whether the plan has the sample of the data that its lanes are fitted to. That of a continued job has not.
-func (p *Plan) HasLanes() bool { return len(p.facts.Tokens.Sample) > 0 }
+func (p *Plan) HasLanes() bool { return len(p.facts.Tokens.Sample.Examples) > 0 }
 
 // countPadding predicts how much of the job's lanes is padding.
 func (p *Plan) countPadding() (count data.Padding) {

@@ -20,6 +20,23 @@ func (x Index) Examples(p Sampler, step uint64) (examples []int) {
 // Outline returns the index among the outlines of the example with the given index in the shard, or -1 if there is none.
 func (x Index) Outline(example int) int { return slices.Index(x.places, example) }
 
+// FirstDraws returns the indices among the outlines of the first n examples that a job with seed 0 draws. balanced is as in Sampler.
+func (x Index) FirstDraws(n int, balanced bool) []int {
+	positions := map[int][]int{} // by the example's index in the shard
+	for position := range n {
+		example := x.set.example(Sampler{Balanced: balanced}, uint64(position))
+		positions[example] = append(positions[example], position)
+	}
+
+	draws := make([]int, n)
+	for outline, example := range x.places {
+		for _, position := range positions[example] {
+			draws[position] = outline
+		}
+	}
+	return draws
+}
+
 // StepsWith returns the steps from first to last, counted from 1, that draw one of the examples.
 func (x Index) StepsWith(p Sampler, examples []int, first, last uint64) (steps []uint64) {
 	for step := first; step <= last; step++ {

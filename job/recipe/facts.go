@@ -138,12 +138,24 @@ type Tokens struct {
 	// These fields are known only after sequence_len is final, and the data has been tokenized with it.
 	Epoch         Rows // what an epoch trains on, with the replayed rows
 	Validation    Rows
-	Sample        []layout.Example // some training examples, to which the lanes are fitted
+	Sample        Sample
 	Longest       Longest
 	LongestAnswer int
 	GroupRows     int       // number of rows of the largest group
 	HeadBias      []float32 // the initial bias of a new classification head
 	RareClass     string    // a class with at most a quarter as many examples as the most common one, or ""
+}
+
+// Sample has some training examples, to which the lanes are fitted.
+type Sample struct {
+	Examples []layout.Example
+	Mean     MeanSizes // of those
+
+	// AreDraws says that they are consecutive draws of a job that prefers some examples, and may repeat them. Otherwise they are distinct.
+	AreDraws bool
+
+	// Largest is the one of all training examples with the most tokens. Memory must suffice for it, however rare it is.
+	Largest layout.Example
 }
 
 // MeanSizes are the mean tokens of an example, with those of its target and of all its rows.

@@ -7,21 +7,16 @@ import (
 
 	"carillon/job"
 	"carillon/job/layout"
-	"carillon/job/rng"
 	"carillon/job/tasks"
 )
 
-// This file fits job.Batching.Layout to the data. It draws steps from a sample of the examples, and divides them among the lanes as
-// training does. A real lane that exceeds every simulated one takes another pass.
-
-// simulatedLanes is about how many lanes a simulation has.
-const simulatedLanes = 512
+// This file fits job.Batching.Layout to simulated lanes. A real lane that exceeds every simulated one takes another pass.
 
 // fitLayout returns the shapes of the job's lanes, or the zero value while the sample is not known.
 func (r *resolver) fitLayout() layout.Plan {
 	s := r.spec
 	sample := r.sample()
-	if len(sample) == 0 || s.Lanes < 1 || s.MicroBatchSize < 1 || !areBuckets(s.LengthBuckets) || s.IsFitted() {
+	if len(sample.Examples) == 0 || s.Lanes < 1 || s.MicroBatchSize < 1 || !areBuckets(s.LengthBuckets) || s.IsFitted() {
 		return layout.Plan{}
 	}
 
@@ -36,7 +31,7 @@ func (r *resolver) fitLayout() layout.Plan {
 		p.Shared = longestSharedBeginning(simulate(s, p, sample), p.Shared)
 	}
 
-	lanes := simulate(s, p, sample)
+	lanes := slices.Concat(simulate(s, p, sample), laneOfLargest(s, p, sample))
 	p.Examples = s.MicroBatchSize
 
 	var loads []layout.Load
@@ -71,95 +66,6 @@ func (r *resolver) longestText() layout.Size {
 	longest := r.facts.Tokens.Longest
 	tokens := min(longest.Example, r.spec.LongestBucket()) + r.spec.MaxCompletionLength + r.spec.Reading().Virtual
 	return paddedSize(layout.Size{Tokens: tokens, Targets: longest.Target})
-}
-
-// sample returns the sample's examples that fit sequence_len. For GRPO it adds answers to the prompts.
-func (r *resolver) sample() (sample []layout.Example) {
-	s := r.spec
-	limit := s.SequenceLen + s.Reading().Virtual
-
-	for i, x := range r.facts.Tokens.Sample {
-		if slices.ContainsFunc(x, func(t layout.Text) bool { return len(t.Tokens) > limit }) {
-			continue
-		}
-
-		// Nothing is known about the lengths of the answers, so let them range from an eighth of their limit to all of it.
-		if s.TaskType == tasks.GRPO {
-			x = withAnswers(x[0], s.NumGenerations, s.MaxCompletionLength*(1+i%8)/8)
-		}
-		sample = append(sample, x)
-	}
-	return sample
-}
-
-// withAnswers returns n texts that have different answers of the given length after a prompt.
-func withAnswers(prompt layout.Text, n, length int) (x layout.Example) {
-	for i := range int32(max(1, n)) {
-		answer := slices.Repeat([]int32{i}, max(1, length))
-		unlabeled := slices.Repeat([]int32{layout.NoLabel}, len(prompt.Tokens)-1)
-		x = append(x, layout.Text{
-			Tokens: slices.Concat(prompt.Tokens, answer),
-			Labels: slices.Concat(unlabeled, answer, []int32{layout.NoLabel}),
-		})
-	}
-	return x
-}
-
-// simulate returns the examples of some lanes, in the order of their steps. It has a fixed seed, not the job's.
-func simulate(s job.Spec, p layout.Plan, sample []layout.Example) (lanes [][]layout.Example) {
-	// An example that is twice in a step would share all of its tokens, so a step that exceeds the sample gets fewer lanes.
-	perStep := max(1, min(s.Lanes, len(sample)/s.MicroBatchSize))
-	size := perStep * s.MicroBatchSize
-
-	// Large lanes differ little, so fewer of them are enough.
-	const mostExamples = 1 << 14
-	count := max(1, min(simulatedLanes, mostExamples/s.MicroBatchSize))
-
-	var drawn []layout.Example
-	for epoch := uint64(0); len(lanes) < count; {
-		if len(drawn) < size {
-			drawn = nil
-		}
-		for ; len(drawn) < size; epoch++ {
-			drawn = append(drawn, shuffled(sample, rng.NewKey(0, rng.ForBuckets, epoch))...)
-		}
-
-		examples := drawn[:size]
-		drawn = drawn[size:]
-
-		for _, indices := range p.Balance(examples, perStep) {
-			var lane []layout.Example
-			for _, i := range indices {
-				lane = append(lane, examples[i])
-			}
-			lanes = append(lanes, lane)
-		}
-	}
-	return lanes
-}
-
-// shuffled returns a copy of the examples in a random order (Fisher-Yates).
-func shuffled(examples []layout.Example, key rng.Key) []layout.Example {
-	examples = slices.Clone(examples)
-	for i := range examples {
-		j := key.Uint32(uint64(i)) % uint32(i+1)
-		examples[i], examples[j] = examples[j], examples[i]
-	}
-	return examples
-}
-
-// SimulateLanes returns the work of some lanes of a job, in the order of their steps. It returns nil while the data is not known.
-func SimulateLanes(s job.Spec, f Facts) (loads []layout.Load) {
-	sample := (&resolver{spec: s, facts: f}).sample()
-	if len(sample) == 0 || s.IsFitted() {
-		return nil
-	}
-
-	p := s.LanePlan()
-	for _, examples := range simulate(s, p, sample) {
-		loads = append(loads, layout.LoadOf(slices.Concat(examples...), p.Shared))
-	}
-	return loads
 }
 
 // longestSharedBeginning returns how many tokens texts should share at most. Sharing makes the slots of attention longer, and recurrent

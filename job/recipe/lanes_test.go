@@ -27,7 +27,7 @@ func chats(width, prompt int, own func(i int) int) Facts {
 	f.Base.Decoder = true
 	f.Base.Context = 1 << 15
 	f.Tokens.Mean.Shared = prompt
-	f.Tokens.Sample = sample
+	f.Tokens.Sample.Examples = sample
 	f.Tokens.Epoch.Tokens = len(sample) * f.Tokens.Mean.Whole
 	f.Tokens.Longest.Example = slices.Max(lengths)
 	return f
@@ -63,6 +63,22 @@ func TestShortPackedLengthsTakeSeveralPasses(t *testing.T) {
 		if s.Layout.Passes != want {
 			t.Errorf("%q: %d passes, want %d", keys, s.Layout.Passes, want)
 		}
+	}
+}
+
+// Several passes would hold more activations than the memory prediction counts.
+func TestTheLargestExampleTakesOnePassThoughTheSampleLacksIt(t *testing.T) {
+	answer := func(token int32) layout.Text {
+		return layout.Text{Tokens: slices.Repeat([]int32{token}, 500), Labels: make([]int32, 500)}
+	}
+
+	f := chats(576, 0, about(30))
+	f.Tokens.Sample.Largest = layout.Example{answer(1000), answer(1001)}
+	f.Tokens.Longest.Example = 500
+
+	p := resolved(t, recipeOf(t, longChats), f).Layout
+	if passes := len(p.Split(f.Tokens.Sample.Largest, 1)); passes != 1 || p.Passes != 0 {
+		t.Errorf("the plan %+v takes %d passes for two texts of 500 tokens", p, passes)
 	}
 }
 
