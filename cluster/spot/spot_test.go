@@ -22,11 +22,16 @@ func first(t *testing.T, monitor func(ctx context.Context, notify func(Notice)),
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 
-	got := make(chan Notice, 16)
+	got := make(chan Notice)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		monitor(ctx, func(n Notice) { got <- n })
+		monitor(ctx, func(n Notice) {
+			select {
+			case got <- n:
+			case <-ctx.Done():
+			}
+		})
 	}()
 	defer func() {
 		cancel()
