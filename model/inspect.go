@@ -267,7 +267,9 @@ func (f *Facts) declare(m *Model, settings Settings, fn func(*Session) error) er
 	f.HeadNote = task.headNote(m.arch, job.MethodNamed(settings.Method))
 	f.NewPooler = m.missingPooler(o.decls) != nil
 	f.FlashObstacle = o.params.FlashObstacle()
-	f.FlashKernels = o.params.FlashKernels()
+	for _, call := range o.params.FlashCalls() {
+		f.FlashKernels |= flash.KernelFor(call.Width, call.Window)
+	}
 
 	s := m.newSession(method, task, o)
 	if err := s.addTerms(settings); err != nil {

@@ -2,6 +2,7 @@ package nn
 
 import (
 	"fmt"
+	"slices"
 
 	. "github.com/gomlx/gomlx/core/graph"
 
@@ -10,10 +11,10 @@ import (
 
 // flashState records whether a graph should use flash attention, and whether it can.
 type flashState struct {
-	on       bool          // whether UseFlashAttention was called
-	asked    bool          // whether the graph has a decoder-only model's self-attention
-	kernels  flash.Kernels // those that it would use
-	obstacle string        // why flash attention cannot be used, or ""
+	on       bool        // whether UseFlashAttention was called
+	asked    bool        // whether the graph has a decoder-only model's self-attention
+	calls    []FlashCall // those that it would make, each once
+	obstacle string      // why flash attention cannot be used, or ""
 }
 
 // UseFlashAttention makes SelfAttention use flash attention where it can.
@@ -30,8 +31,11 @@ func (p Params) FlashObstacle() string {
 	return p.b.flash.obstacle
 }
 
-// FlashKernels returns the kernels that flash attention would use in the graph so far.
-func (p Params) FlashKernels() flash.Kernels { return p.b.flash.kernels }
+// FlashCall has what decides the kernel of a call of flash attention: the dimension of its heads, and its sliding window or 0.
+type FlashCall struct{ Width, Window int }
+
+// FlashCalls returns the different calls that flash attention would make in the graph so far.
+func (p Params) FlashCalls() []FlashCall { return p.b.flash.calls }
 
 // checkFlash records whether a self-attention with heads of the given width could use flash attention.
 func (p Params) checkFlash(sc Scores, width int) {
@@ -42,15 +46,16 @@ func (p Params) checkFlash(sc Scores, width int) {
 	state := &p.b.flash
 	state.asked = true
 
-	kernel := flash.KernelFor(width, sc.Window)
-	state.kernels |= kernel
+	if call := (FlashCall{Width: width, Window: sc.Window}); !slices.Contains(state.calls, call) {
+		state.calls = append(state.calls, call)
+	}
 
 	switch {
 	case p.b.added != nil:
 		state.obstacle = "it takes no extra keys, which method prefix adds"
 	case sc.Cap != 0:
 		state.obstacle = "it cannot cap the scores, as this model does"
-	case kernel == 0:
+	case flash.KernelFor(width, sc.Window) == 0:
 		state.obstacle = fmt.Sprintf("the model's heads are %d wide, and it takes multiples of 8 up to %d, or %d",
 			width, flash.UsualWidth, flash.WideWidth)
 	}
