@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
 
 	"carillon/allreduce"
@@ -57,7 +58,7 @@ type setting struct {
 	copy, link, update float64
 
 	devices int     // 0 means 1
-	kernels float64 // the time of a program's kernels for rows of 16 tokens, in the same unit
+	kernels float64 // the time of a program's kernels for the largest lane, in the same unit
 	memory  int64   // bytes of each device; 0 means no limit
 	lora    bool    // whether the job trains LoRA, with one gradient bucket
 	unequal bool    // whether three of four rows have 4 tokens instead of 16
@@ -462,7 +463,7 @@ func newNode(t *testing.T, process *nettest.Process, host *backend.Backend, spec
 	duration := func(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }
 
 	speed := fakegpu.Speed{Copy: r.copy, Peer: r.peer, Program: func(inputs []shapes.Shape) time.Duration {
-		return duration(r.program * (1 + s.kernels*float64(rowLength(inputs))/16))
+		return duration(r.program * (1 + s.kernels*laneShare(spec.LanePlan(), inputs)))
 	}}
 
 	var gpus []*backend.Backend
@@ -536,11 +537,12 @@ func newNode(t *testing.T, process *nettest.Process, host *backend.Backend, spec
 	return n
 }
 
-// rowLength returns the length of the batch among a program's inputs, or 0 if there is none.
-func rowLength(inputs []shapes.Shape) int {
-	for _, shape := range inputs {
-		if shape.DType.IsInt() && shape.Rank() == 3 {
-			return shape.Dim(2)
+// laneShare returns the tokens of the batch among a program's inputs, as a share of the largest lane's. It is 0 if there is none.
+func laneShare(plan layout.Plan, inputs []shapes.Shape) float64 {
+	for _, lane := range plan.Shapes() {
+		batch := shapes.Make(dtypes.Int32, len(lane.Pass().Input.Flat))
+		if slices.ContainsFunc(inputs, batch.Equal) {
+			return float64(lane.Tokens) / float64(plan.Largest().Tokens)
 		}
 	}
 	return 0
