@@ -257,26 +257,28 @@ func TestStoringMayTakeLong(t *testing.T) {
 // A large state is not copied. It may change when this node's share of it is stored, and from then on
 // the leader must not expect other chunks from this node.
 func TestStateThatIsNotCopied(t *testing.T) {
-	store := &objstore.Mem{}
-	s := newSaver("j", store, 0, 1, 0, slog.New(slog.DiscardHandler), func() {})
-	state := stateAt(3, 1)
-	if err := s.Save(state, 0, 1, true); err != nil {
-		t.Fatal(err)
-	}
-	if header := s.chunks()[0]; header.Index != wire.FullState {
-		t.Errorf("the node has the whole state, and reports %+v", header)
-	}
+	testtool.Bubble(t, func(t *testing.T) {
+		// The store is slow, so that the first heartbeat lacks the chunk. Otherwise the leader's request would mean that it is lost.
+		s := newSaver("j", distantStore{&objstore.Mem{}}, 0, 1, 0, slog.New(slog.DiscardHandler), func() {})
+		state := stateAt(3, 1)
+		if err := s.Save(state, 0, 1, true); err != nil {
+			t.Fatal(err)
+		}
+		if header := s.chunks()[0]; header.Index != wire.FullState {
+			t.Errorf("the node has the whole state, and reports %+v", header)
+		}
 
-	s.Release(func() {})
-	state.W[0] = 2 // This stands for the next update.
-	s.storeChunks(3, []int{0})
-	s.wait()
+		s.Release(func() {})
+		state.W[0] = 2 // This stands for the next update.
+		s.storeChunks(3, []int{0})
+		s.wait()
 
-	reported := s.chunks()
-	want := objstore.SHA256(checkpoint.EncodeState(nil, []float32{1}, []float32{0}, []float32{0}, 3))
-	if len(reported) != 1 || reported[0].SHA256 != want {
-		t.Errorf("after the update the node reports %+v, want the chunk of step 3", reported)
-	}
+		reported := s.chunks()
+		want := objstore.SHA256(checkpoint.EncodeState(nil, []float32{1}, []float32{0}, []float32{0}, 3))
+		if len(reported) != 1 || reported[0].SHA256 != want {
+			t.Errorf("after the update the node reports %+v, want the chunk of step 3", reported)
+		}
+	})
 }
 
 // The leader asks for a chunk of a state that is not copied, and may be changing.
