@@ -154,11 +154,11 @@ func page(ts *testscript.TestScript, _ bool, args []string) {
 			return match
 		}
 
-		printed := strings.ReplaceAll(ts.ReadFile("stdout"), ts.MkAbs(".")+"/", "")
+		printed := withoutTimes(strings.ReplaceAll(ts.ReadFile("stdout"), ts.MkAbs(".")+"/", ""))
 		if *realModels && *update {
 			return "<!-- output -->\n```text\n" + printed + "```"
 		}
-		if *realModels && withoutTimes(printed) != withoutTimes(parts[2]) {
+		if *realModels && printed != parts[2] {
 			ts.Fatalf("%s does not show this output; run make e2e SUITE=docs UPDATE=1", args[0])
 		}
 		return match
@@ -174,7 +174,7 @@ var trainingTime = regexp.MustCompile(`(?m)^(\d+ steps|fitted) in [\d.]+ s`)
 
 // withoutTimes returns the part of an output that is the same on every machine.
 func withoutTimes(output string) string {
-	return trainingTime.ReplaceAllString(output, "$1")
+	return trainingTime.ReplaceAllString(output, "$1 in ... s")
 }
 
 // python FILE N [CODE] runs the Nth block of Python of a page as a module, and then CODE.
