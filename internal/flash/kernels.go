@@ -1,7 +1,7 @@
 package flash
 
-// These are the head dimensions that cuDNN accepts: multiples of 8 up to UsualWidth on every GPU on which it runs, and WideWidth on a
-// Hopper or Blackwell for data centers. Between the two, a Blackwell has no backward pass.
+// These are the head dimensions that get flash attention: multiples of 8 up to UsualWidth on every GPU on which cuDNN runs, and WideWidth
+// on a Hopper or Blackwell for data centers. The device test says nothing about the kernels for those in between.
 const (
 	UsualWidth = 128
 	WideWidth  = 256

@@ -145,7 +145,7 @@ func (d *doctor) testBackend(ctx context.Context) (backend.Choice, bool) {
 		o.FlashAttention = true
 		result, err = o.Test(ctx, c.Name)
 		if err == nil && result.FlashFailure != "" {
-			err = fmt.Errorf("it fails with a sliding window, without one, or with wide heads: %s", result.FlashFailure)
+			err = fmt.Errorf("one of its kernels fails, so jobs that need it get blockwise attention: %s", result.FlashFailure)
 		}
 		d.check("flash attention", "the same bits in each run, and close to standard attention", err)
 	}
