@@ -135,6 +135,8 @@ type Backend struct {
 	choice  Choice
 	number  int        // device number
 	devices []*Backend // one Backend for each device; nil on the host
+
+	addsInOrder bool
 }
 
 // A Choice describes a backend that can be opened on this machine.
@@ -256,6 +258,10 @@ func (b *Backend) Threads() int {
 	}
 	return b.choice.Threads
 }
+
+// AddsInOrder reports whether matmuls and sums run on the kernels of package kernels. A row of a result then has the same bits in a
+// batch of any size.
+func (b *Backend) AddsInOrder() bool { return b.addsInOrder }
 
 // Close frees the engine. Nothing that was made with it may be used afterwards.
 func (b *Backend) Close() { b.compute.Finalize() }

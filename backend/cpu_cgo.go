@@ -117,6 +117,7 @@ func openCPU(ctx context.Context, o Options) (*Backend, error) {
 	if isa != nil {
 		isa.Use()
 		b.compute = ordered{Backend: be}
+		b.addsInOrder = true
 		instructions = isa.Name
 	}
 	b.choice.Why = fmt.Sprintf("cpu: XLA with %s and %s, plugin %s", english.Plural(o.Threads, "thread", ""), instructions, path)

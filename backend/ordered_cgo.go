@@ -69,6 +69,26 @@ func storedForm(w *graph.Node) []compute.Value {
 	return []compute.Value{valueOf(w)}
 }
 
+// PackIntegers implements nn.IntegerKernels.
+func (ordered) PackIntegers(w *graph.Node, transposed bool) (*graph.Node, error) {
+	k := w.Shape().Dim(0)
+	n := w.Shape().Dim(1)
+	if transposed {
+		n, k = k, n
+	}
+
+	// GoMLX reuses equal nodes, so the placeholders of the two forms must differ.
+	mark := graph.ConvertDType(graph.Const(w.Graph(), transposed), dtypes.Int32)
+	packed := graph.BroadcastToDims(mark, kernels.PackedSize(n, k))
+	return packed, replace(valueOf(packed), kernels.Packing(n, k, transposed), valueOf(w))
+}
+
+// UseIntegerKernel implements nn.IntegerKernels.
+func (ordered) UseIntegerKernel(y, x, packed *graph.Node) error {
+	k := x.Shape().Dim(-1)
+	return replace(valueOf(y), kernels.IntegerMatMul(x.Shape().Size()/k, y.Shape().Dim(-1), k), valueOf(x), valueOf(packed))
+}
+
 type orderedBuilder struct{ compute.Builder }
 
 func (b orderedBuilder) Main() compute.Function { return orderedFunction{Function: b.Builder.Main()} }

@@ -1,40 +1,17 @@
 //go:build cgo && linux
 
-// The kernels for AVX2 with FMA: 16 registers of 8 floats. product.h explains these names.
-#include <immintrin.h>
-
-#include "kernels.h"
-
-#define TARGET __attribute__((target("avx2,fma")))
-#define INLINE TARGET static inline __attribute__((always_inline))
-
-typedef __m256 vec;
-enum { WIDTH = 8, VECTORS = 2 };
-
-#define broadcast _mm256_set1_ps
-#define fused _mm256_fmadd_ps
-#define zip_low _mm256_unpacklo_ps
-#define zip_high _mm256_unpackhi_ps
-
-// first returns the mask of the first n floats.
-INLINE __m256i first(long n) {
-	return _mm256_cmpgt_epi32(_mm256_set1_epi32(n), _mm256_setr_epi32(0, 1, 2, 3, 4, 5, 6, 7));
-}
-
-INLINE vec load(const float *p, long n) {
-	return n >= WIDTH ? _mm256_loadu_ps(p) : _mm256_maskload_ps(p, first(n));
-}
-
-INLINE void store(float *p, vec x, long n) {
-	n >= WIDTH ? _mm256_storeu_ps(p, x) : _mm256_maskstore_ps(p, first(n), x);
-}
-
-INLINE vec load_quads(const float *p, long stride) {
-	return _mm256_insertf128_ps(_mm256_castps128_ps256(_mm_loadu_ps(p)), _mm_loadu_ps(p + stride), 1);
-}
-
+// The kernels for AVX2 with FMA.
+#include "integers.h"
 #include "product.h"
 #include "sum.h"
+
+void carillon_pack_integers_avx2(const product *p, long from, long to, float *scratch) {
+	pack_integers(p, from, to, scratch);
+}
+
+void carillon_multiply_integers_avx2(const product *p, long from, long to, float *scratch) {
+	multiply_integers(p, from, to, scratch);
+}
 
 // level returns the one of 16 levels that the low four bits of each code name.
 INLINE vec level(vec low, vec high, __m256i code) {
@@ -56,4 +33,4 @@ TARGET void carillon_expand_avx2(const expansion *e) {
 	}
 }
 
-const kernels carillon_avx2 = {multiply, add_up, carillon_expand_avx2};
+const kernels carillon_avx2 = {multiply, pack_integers, multiply_integers, add_up, carillon_expand_avx2};

@@ -15,6 +15,19 @@
 //	for k in 0, 1, ...: s = fma(a[m][k], b[k][n], s)
 //	c[m][n] = s
 //
+// An integer matmul divides the k terms evenly into blocks of at most 384, and a multiple of 16. Each block of a row of a, and of a
+// column of b, has its own scale, and is rounded to int16:
+//
+//	scale = max(norm / 46000, max(|x|, 2⁻¹⁰⁰) / 32767)
+//	q[i]  = the integer nearest to x[i]·(1/scale), where the product is exact
+//
+//	s = 0
+//	for each block: s = fma(float32(Σ qa[i]·qb[i]), scaleA·scaleB, s)
+//
+// By the Cauchy-Schwarz inequality no partial sum leaves an int32, so the integers may be added in any order. The norm is computed in
+// float64: square i goes into partial sum i mod 16, and the upper half of those is added to the lower until one remains. If a value is
+// not finite, neither is its scale, nor any result that depends on it.
+//
 // A sum is made in float64, and rounded to float32 at the end. If its terms follow each other in memory,
 // term k goes into partial sum k mod 16, and the 16 partial sums are added in order. Otherwise the terms
 // are added in order.
@@ -23,12 +36,12 @@
 //
 // # Implementation
 //
-// The kernels are C, because XLA calls them thousands of times in a step, from its own threads. product.h and sum.h
-// have the algorithms, a file for each instruction set has their vector operations, and ffi.c connects them to
+// The kernels are C, because XLA calls them thousands of times in a step, from its own threads. product.h, integers.h
+// and sum.h have the algorithms, a header for each instruction set has their vector operations, and ffi.c connects them to
 // XLA. Package backend puts the calls into the graph.
 //
 // A matmul runs on the thread that executes the XLA program containing it. If XLA's pool has more threads than there
 // are batches being computed, the idle threads help by computing some columns of the result.
 //
-// The package is empty unless the build has cgo, for Linux on amd64 or arm64.
+// The package has kernels only if the build has cgo, for Linux on amd64 or arm64.
 package kernels

@@ -78,12 +78,15 @@ enum { RESOURCE_EXHAUSTED = 8 };                                  // an error co
 enum { WORTH_SHARING = 1 << 22, PIECES_PER_THREAD = 3, PIECE_COLUMNS = 64 };
 enum { BLOCK = 64, STRIP = 2 * BLOCK }; // values that share a scale, and columns of 4-bit weights that are expanded at a time
 
+static_assert(PIECE_COLUMNS % PACKED_COLUMNS == 0);
+
 static const kernels *_Atomic chosen;
 static pthread_key_t scratch_key;
 static atomic_long running; // number of batches being computed
 
 // work is a batch of matmuls. Each is cut into pieces of width columns, which any thread may take.
 typedef struct {
+	column_kernel *kernel;
 	product p;
 	long batch, cuts, width;
 	const int32_t *ends; // in a grouped matmul, group i has the rows from ends[i-1] to ends[i]; otherwise NULL
@@ -173,7 +176,7 @@ static void compute_piece(const work *w, long piece, float *memory) {
 	if (w->quantized.codes) {
 		multiply_quantized(&p, w->quantized, piece / w->cuts, from, to, memory);
 	} else {
-		atomic_load(&chosen)->multiply(&p, from, to, memory);
+		w->kernel(&p, from, to, memory);
 	}
 }
 
@@ -291,6 +294,30 @@ static void set_groups(work *w, const buffers *args, int sums_rows) {
 	memset(w->p.c + from * w->p.n, 0, (to - from) * w->p.n * sizeof(float));
 }
 
+// work_of returns the work of a call whose attribute begins with the sizes of a matmul. Its caller sets the operands.
+static work work_of(const frame *f, column_kernel *kernel) {
+	const int64_t *d = f->attributes.items[0]->data;
+	const product p = {.c = f->results.items[0]->data, .m = d[1], .n = d[2], .k = d[3], .am = d[4], .ak = d[5], .bk = d[6], .bn = d[7]};
+	return (work){.kernel = kernel, .p = p, .batch = d[0], .cuts = 1, .width = p.n};
+}
+
+// run does the work, with other threads if some are idle. It returns an error, or NULL.
+static void *run(const frame *f, work *alone) {
+	if (!scratch(alone)) {
+		return out_of_memory(f);
+	}
+
+	long threads = threads_for(f, alone);
+	work *shared = threads > 1 ? malloc(sizeof *alone) : NULL;
+	if (shared) {
+		*shared = *alone;
+		share(f, shared, threads);
+	} else {
+		take_pieces(alone);
+	}
+	return NULL;
+}
+
 // The handlers return an error, or NULL. kernels.go says what their attribute holds.
 
 static void *handle_product(const frame *f) {
@@ -298,36 +325,36 @@ static void *handle_product(const frame *f) {
 		return NULL;
 	}
 
-	const int64_t *d = f->attributes.items[0]->data;
-	product p = {
-		.a = f->args.items[0]->data,
-		.b = f->args.items[1]->data,
-		.c = f->results.items[0]->data,
-		.m = d[1],
-		.n = d[2],
-		.k = d[3],
-		.am = d[4],
-		.ak = d[5],
-		.bk = d[6],
-		.bn = d[7],
-	};
-	work alone = {.p = p, .batch = d[0], .cuts = 1, .width = p.n};
+	work w = work_of(f, atomic_load(&chosen)->multiply);
+	w.p.a = f->args.items[0]->data;
+	w.p.b = f->args.items[1]->data;
 	if (f->args.count > 2) {
-		set_groups(&alone, &f->args, d[8]);
+		set_groups(&w, &f->args, f->attributes.items[0]->data[8]);
 	}
-	if (!scratch(&alone)) {
-		return out_of_memory(f);
+	return run(f, &w);
+}
+
+static void *handle_packing(const frame *f) {
+	if (tell_version(f)) {
+		return NULL;
 	}
 
-	long threads = threads_for(f, &alone);
-	work *shared = threads > 1 ? malloc(sizeof alone) : NULL;
-	if (shared) {
-		*shared = alone;
-		share(f, shared, threads);
-	} else {
-		take_pieces(&alone);
+	work w = work_of(f, atomic_load(&chosen)->pack_integers);
+	w.p.a = w.p.b = f->args.items[0]->data;
+	w.p.depth = f->attributes.items[0]->data[8];
+	return run(f, &w);
+}
+
+static void *handle_integer_product(const frame *f) {
+	if (tell_version(f)) {
+		return NULL;
 	}
-	return NULL;
+
+	work w = work_of(f, atomic_load(&chosen)->multiply_integers);
+	w.p.a = f->args.items[0]->data;
+	w.p.b = f->args.items[1]->data;
+	w.p.depth = f->attributes.items[0]->data[8];
+	return run(f, &w);
 }
 
 static void *handle_sum(const frame *f) {
@@ -401,5 +428,6 @@ int carillon_register(void *pjrt_api) {
 	has_key = 1;
 
 	return register_handler(e, "carillon_product", handle_product) && register_handler(e, "carillon_sum", handle_sum) &&
-		   register_handler(e, "carillon_expansion", handle_expansion);
+		   register_handler(e, "carillon_expansion", handle_expansion) && register_handler(e, "carillon_packing", handle_packing) &&
+		   register_handler(e, "carillon_integer_product", handle_integer_product);
 }

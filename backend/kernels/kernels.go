@@ -5,6 +5,7 @@ package kernels
 // The kernels are compiled as C23, which older cross compilers know only as gnu2x.
 
 // #cgo CFLAGS: -std=gnu2x -O3 -fno-fast-math
+// #cgo LDFLAGS: -lm
 // #include "kernels.h"
 import "C"
 
@@ -110,6 +111,18 @@ func GroupedWeightGradient(groups, m, n, k int) Call {
 	call := MatMul(groups, m, n, k, true, false)
 	call.Sizes = append(call.Sizes, 1)
 	return call
+}
+
+// Packing returns the call that rounds b [k, n], or if transposed [n, k], to the int32 [PackedSize(n, k)] that IntegerMatMul reads.
+func Packing(n, k int, bTransposed bool) Call {
+	sizes := MatMul(1, 1, n, k, false, bTransposed).Sizes
+	return Call{Target: "carillon_packing", Sizes: append(sizes, blockDepth(k))}
+}
+
+// IntegerMatMul returns the call for c [m, n] = a·b in 16-bit integers. a is float32 [m, k], and b is the result of Packing.
+func IntegerMatMul(m, n, k int) Call {
+	sizes := MatMul(1, m, n, k, false, false).Sizes
+	return Call{Target: "carillon_integer_product", Sizes: append(sizes, blockDepth(k))}
 }
 
 // Sum returns the call for y [outer, inner], the sum of x [outer, k, inner] over its middle axis.

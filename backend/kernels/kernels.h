@@ -1,10 +1,18 @@
 // These declarations are shared by kernels.go, ffi.c and the file of each instruction set. doc.go defines the results.
 
+#pragma once
+
+#include <assert.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <string.h>
+
 // product is c [m, n] = a [m, k] · b [k, n]. am, ak, bk and bn are strides, and one of each pair is 1.
 typedef struct {
 	const float *a, *b;
 	float *c;
 	long m, n, k, am, ak, bk, bn;
+	long depth; // for integers: how many terms share a scale
 } product;
 
 // sum is y [outer, inner] = the sum of x [outer, k, inner] over k.
@@ -23,17 +31,24 @@ typedef struct {
 	long blocks;
 } expansion;
 
-// kernels are the functions for one instruction set. multiply computes columns [from, to) of c, and
-// uses SCRATCH floats of scratch, aligned to 64 bytes.
+// A column_kernel computes columns [from, to) of c. It uses SCRATCH floats of scratch, aligned to 64 bytes.
+typedef void column_kernel(const product *p, long from, long to, float *scratch);
+
+// kernels are the functions for one instruction set.
 typedef struct {
-	void (*multiply)(const product *p, long from, long to, float *scratch);
+	column_kernel *multiply, *pack_integers, *multiply_integers;
 	void (*add_up)(const sum *s);
 	void (*expand)(const expansion *e);
 } kernels;
 
 enum { MAX_DEPTH = 384, MAX_BLOCK = 96 * 1024, SCRATCH = MAX_BLOCK + 8 * MAX_DEPTH };
 
-extern const kernels carillon_avx2, carillon_avx512, carillon_neon;
+enum { PACKED_COLUMNS = 64 }; // Packed integers have a multiple of this many columns.
+
+extern const kernels carillon_avx2, carillon_avx512, carillon_avx512_vnni, carillon_neon;
+
+// AVX-512 without VNNI uses the integer kernels of AVX2.
+column_kernel carillon_pack_integers_avx2, carillon_multiply_integers_avx2;
 
 // carillon_expand_avx2 is used with AVX-512 too, because memory bandwidth limits its speed.
 void carillon_expand_avx2(const expansion *e);

@@ -1,12 +1,4 @@
-// The matrix product, for any instruction set. The file that includes this one defines:
-//
-//	TARGET                the attribute that allows its instructions
-//	vec, WIDTH            a vector of WIDTH floats
-//	VECTORS               how many vectors a row of a tile has; ROWS such rows must fit into the registers
-//	broadcast, fused      a float in all lanes; a·b + c, rounded once
-//	load, store           the first n floats of a vector, for any n
-//	load_quads            WIDTH/4 groups of four floats, a stride apart
-//	zip_low, zip_high     within each group of four: a0 b0 a1 b1; a2 b2 a3 b3
+// The matrix product, for any instruction set.
 //
 // A vector holds neighbouring columns of c, never terms of one sum, so its width changes no bit.
 //
@@ -14,10 +6,15 @@
 // block of b into panels of COLUMNS columns, and multiply each panel with ROWS rows of a at a time, with
 // their sums in registers. A lane has few rows, so the time goes into fetching b, the weights. They are
 // read once, where they lie, and the next block is prefetched while this one is multiplied.
+#pragma once
+
+#include "kernels.h"
+#include "vectors.h"
 
 enum { ROWS = 6, COLUMNS = VECTORS * WIDTH, LINE = 16 /* floats in a cache line */ };
 enum { FEW_ROWS = 192, SHALLOW = 64, SMALL_BLOCK = 24 * 1024 }; // see block_size
 enum { MIN_INTERVAL = 8 };                                      // see prefetcher_of
+enum { SWAPPED_ROWS = 64, SWAPPED_DEPTH = 256 };                // see multiply_swapped
 
 #ifdef __clang__
 #define UNROLL _Pragma("clang loop unroll(full)")
@@ -308,12 +305,70 @@ INLINE void multiply_row(const product *p, long n) {
 	store(p->c + n, s, WIDTH);
 }
 
+// multiply_swapped computes columns [from, to) of c as cᵀ = bᵀ·aᵀ, if they lie in memory as rows. It copies a into panels instead of b,
+// which is less work if a has few rows. In exchange it transposes c, so the sums must have many terms.
+TARGET static void multiply_swapped(const product *p, long from, long to, float *scratch) {
+	const product swapped = {.b = p->a, .bk = p->ak, .bn = p->am};
+	const long depth = MAX_BLOCK / (divide_up(p->m, COLUMNS) * COLUMNS);
+	float sums[ROWS][COLUMNS];
+
+	for (long k = 0; k < p->k; k += depth) {
+		const block b = {.k = k, .depth = least(depth, p->k - k), .width = p->m};
+		pack(scratch, &swapped, b);
+
+		for (long n = from; n < to; n += ROWS) {
+			const long rows = least(ROWS, to - n);
+			tile t = {
+				.a = p->b + n * p->bn + k,
+				.c = sums[0],
+				.am = p->bn,
+				.ak = 1,
+				.bk = COLUMNS,
+				.cm = COLUMNS,
+				.depth = b.depth,
+				.first = k == 0,
+			};
+			prefetcher f = {
+				.run = t.a + ROWS * p->bn,
+				.runs = least(ROWS, to - n - rows),
+				.length = b.depth,
+				.stride = p->bn,
+				.pace = divide_up(ROWS, divide_up(p->m, COLUMNS)),
+				.interval = LINE,
+			};
+
+			for (long m = 0; m < p->m; m += COLUMNS) {
+				float *c = p->c + m * p->n + n;
+				t.panel = scratch + m * b.depth;
+				t.columns = least(COLUMNS, p->m - m);
+
+				for (long j = 0; j < t.columns && !t.first; j++) {
+					for (long r = 0; r < rows; r++) {
+						sums[r][j] = c[j * p->n + r];
+					}
+				}
+				multiply_any_tile(rows, &t, &f);
+				for (long j = 0; j < t.columns; j++) {
+					for (long r = 0; r < rows; r++) {
+						c[j * p->n + r] = sums[r][j];
+					}
+				}
+			}
+		}
+	}
+}
+
 // multiply computes columns [from, to) of c.
 TARGET static void multiply(const product *p, long from, long to, float *scratch) {
 	if (p->m == 1 && p->bn != 1 && p->k % 4 == 0) {
 		for (; from + WIDTH <= to; from += WIDTH) {
 			multiply_row(p, from);
 		}
+	}
+
+	if (p->bn != 1 && p->m > ROWS && p->m <= SWAPPED_ROWS && p->k >= SWAPPED_DEPTH && to - from > p->m) {
+		multiply_swapped(p, from, to, scratch);
+		return;
 	}
 
 	const block size = block_size(p);
