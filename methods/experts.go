@@ -111,16 +111,13 @@ func (l LoRA) mergeExperts(w Tensor, trained map[string]Tensor) (used []string, 
 	in := w.Shape[2]
 
 	for e := range experts {
-		ownA := Tensor{Shape: []int{r, in}, Data: a.Data[e*r*in:]}
+		ownA := Tensor{Shape: []int{r, in}, Data: a.Data[e*r*in:][:r*in]}
 		ownB := Tensor{Shape: []int{out, r}, Data: make([]float32, out*r)}
 		for i := range ownB.Data {
 			ownB.Data[i] = b.Data[i*experts+e]
 		}
 
-		matrix := w.Data[e*out*in:][:out*in]
-		for i, x := range addLoRA(Tensor{Data: matrix}, ownA, ownB, l.Scale(w.Name), false) {
-			matrix[i] = float32(x)
-		}
+		addLoRA(Tensor{Data: w.Data[e*out*in:][:out*in]}, ownA, ownB, l.Scale(w.Name), nil, false)
 	}
 	return []string{a.Name, b.Name}, nil
 }

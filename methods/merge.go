@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math"
 	"strings"
+
+	"carillon/internal/parallel"
 )
 
 // Tensor is a named parameter. Data holds its values in row-major order.
@@ -54,20 +56,16 @@ func (l LoRA) Merge(w Tensor, inOut bool, trained map[string]Tensor) (used []str
 		return nil, misfitError(w, a, b)
 	}
 
-	sum := addLoRA(w, a, b, l.Scale(l.TargetAt(path)), inOut)
 	used = []string{a.Name, b.Name}
-
-	if m := trained[key+magnitudeSuffix]; m.Name != "" {
-		if len(m.Data) != b.Shape[0] {
-			return nil, fmt.Errorf("tensor %s has shape %v; expected [%d]", m.Name, m.Shape, b.Shape[0])
+	magnitudes := trained[key+magnitudeSuffix]
+	if magnitudes.Name != "" {
+		if len(magnitudes.Data) != b.Shape[0] {
+			return nil, fmt.Errorf("tensor %s has shape %v; expected [%d]", magnitudes.Name, magnitudes.Shape, b.Shape[0])
 		}
-		setRowNorms(sum, m.Data, a.Shape[1], inOut)
-		used = append(used, m.Name)
+		used = append(used, magnitudes.Name)
 	}
 
-	for i, x := range sum {
-		w.Data[i] = float32(x)
-	}
+	addLoRA(w, a, b, l.Scale(l.TargetAt(path)), magnitudes.Data, inOut)
 	return used, nil
 }
 
@@ -92,55 +90,80 @@ func correctionFits(w, a, b Tensor, inOut bool) bool {
 	return sameRank && a.Shape[1] == in && b.Shape[0] == out
 }
 
-// addLoRA returns W + s·B·A in W's layout. Each product is rounded (no fused
-// multiply-add), so that all machines give the same bits.
-func addLoRA(w, a, b Tensor, s float64, inOut bool) []float64 {
+// addLoRA replaces W by W + s·B·A. If magnitudes is not nil, it scales each output's row to that norm, as DoRA does. It computes in
+// float64, and rounds each product (no fused multiply-add), so that all machines give the same bits.
+func addLoRA(w, a, b Tensor, s float64, magnitudes []float32, inOut bool) {
+	const rowsAtOnce = 64
+
 	r := a.Shape[0]
 	in := a.Shape[1]
 	out := b.Shape[0]
 
-	sum := make([]float64, len(w.Data))
-	for i, x := range w.Data {
-		sum[i] = float64(x)
+	// These are the strides of W's outputs and inputs.
+	perOutput, perInput := in, 1
+	if inOut {
+		perOutput, perInput = 1, out
 	}
 
-	row := make([]float64, in)
-	for o := range out {
-		clear(row)
-		for k := range r {
-			factor := s * float64(b.Data[o*r+k])
-			for i, x := range a.Data[k*in:][:in] {
-				row[i] += float64(factor * float64(x))
+	wide := make([]float64, len(a.Data))
+	for i, x := range a.Data {
+		wide[i] = float64(x)
+	}
+
+	parallel.Chunks(out, rowsAtOnce, func(from, to int) {
+		row := make([]float64, in)
+		factors := make([]float64, r)
+
+		for o := from; o < to; o++ {
+			for k := range factors {
+				factors[k] = s * float64(b.Data[o*r+k])
+			}
+			combineRows(row, wide, factors)
+
+			values := w.Data[o*perOutput:]
+			for i := range row {
+				row[i] += float64(values[i*perInput])
+			}
+			if magnitudes != nil {
+				setNorm(row, magnitudes[o])
+			}
+			for i, x := range row {
+				values[i*perInput] = float32(x)
 			}
 		}
-		for i, x := range row {
-			sum[weightIndex(o, i, in, out, inOut)] += x
-		}
-	}
-	return sum
+	})
 }
 
-// weightIndex returns the index in W of the element for output o and input i.
-func weightIndex(o, i, in, out int, inOut bool) int {
-	if inOut {
-		return i*out + o
+// combineRows sets sum [n] to factors [r] times rows [r, n]. It adds the rows in order, but four in each pass over the sum.
+func combineRows(sum, rows, factors []float64) {
+	n := len(sum)
+	clear(sum)
+
+	for ; len(factors) >= 4; factors, rows = factors[4:], rows[4*n:] {
+		f0, f1, f2, f3 := factors[0], factors[1], factors[2], factors[3]
+		r0, r1, r2, r3 := rows[:n], rows[n:][:n], rows[2*n:][:n], rows[3*n:][:n]
+		for i, x := range sum {
+			sum[i] = x + float64(f0*r0[i]) + float64(f1*r1[i]) + float64(f2*r2[i]) + float64(f3*r3[i])
+		}
 	}
-	return o*in + i
+
+	for k, factor := range factors {
+		for i, x := range rows[k*n:][:n] {
+			sum[i] += float64(factor * x)
+		}
+	}
 }
 
-// setRowNorms scales each output's row of w to the magnitude in m.
-func setRowNorms(w []float64, m []float32, in int, inOut bool) {
-	for o, length := range m {
-		squares := 0.0
-		for i := range in {
-			x := w[weightIndex(o, i, in, len(m), inOut)]
-			squares += float64(x * x)
-		}
+// setNorm scales a vector to a Euclidean norm.
+func setNorm(vector []float64, norm float32) {
+	squares := 0.0
+	for _, x := range vector {
+		squares += float64(x * x)
+	}
 
-		factor := float64(length) / math.Sqrt(squares)
-		for i := range in {
-			w[weightIndex(o, i, in, len(m), inOut)] *= factor
-		}
+	factor := float64(norm) / math.Sqrt(squares)
+	for i := range vector {
+		vector[i] *= factor
 	}
 }
 
