@@ -8,7 +8,6 @@ import (
 
 	. "github.com/gomlx/gomlx/core/graph"
 
-	"carillon/backend"
 	"carillon/job/rng"
 	"carillon/model/decoding"
 	"carillon/nn"
@@ -88,7 +87,7 @@ func (s *Session) sample(prompts [][]int32, c Sampling, choose func(row int, log
 
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	defer func() { err = errors.Join(err, backend.Free(slices.Concat(b.cache...)...)) }()
+	defer func() { err = errors.Join(err, b.free()) }()
 
 	logProbs, err := b.prefill()
 	if err != nil {

@@ -63,8 +63,8 @@ func (g *generation) fit(n int) {
 	s := g.session
 	g.length = g.roundUp(n)
 
-	// A server or a chat sends single prompts of every length. Padded to a power of two, they need only a few programs.
-	if g.rows == 1 {
+	// A server or a chat sends single prompts of every length. Short ones cost less to pad to a power of two than to compile for.
+	if g.rows == 1 && n <= job.MaxDenseAttention {
 		g.length = s.doubledLength(n)
 	}
 

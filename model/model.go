@@ -16,7 +16,7 @@
 // trainable parameters, and downloads their gradient.
 //
 // Generation keeps a KV cache on the device: one program reads the prompts, another reads
-// one token of each text at a time.
+// one token of each text at a time. A Batcher lets several callers share those steps.
 //
 // # Reproducibility
 //

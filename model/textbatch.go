@@ -65,9 +65,7 @@ func (b *textBatch) generate(searches []decoding.Search) (texts [][]int32, err e
 	b.session.limitPrograms()
 	b.session.mu.RLock()
 	defer b.session.mu.RUnlock()
-	defer func() {
-		err = errors.Join(err, backend.Free(slices.Concat(b.cache...)...), backend.Free(b.mask...))
-	}()
+	defer func() { err = errors.Join(err, b.free()) }()
 
 	tokens := make([]int32, len(b.positions))
 	parentRows := make([]int32, len(b.positions))
@@ -143,9 +141,7 @@ func (b *textBatch) step(tokens, parentRows []int32) ([]float32, error) {
 	// A step only needs to know whether there are several beams, so all beam counts above 1 get the same key.
 	key := programKey{kind: stepLogits, slots: b.slots, beams: min(b.beams, 2), logProbs: b.logProbs}
 	key.Rows = len(b.positions)
-	if len(b.mask) > 0 {
-		key.Tokens = backend.ShapesOf(b.mask)[0].Dim(1)
-	}
+	key.Tokens = b.source()
 
 	r := b.session.newPass(key)
 	r.tokens = tokens
@@ -180,6 +176,28 @@ func (b *textBatch) run(r *pass) (logits []float32, err error) {
 
 	logits, err = backend.Download[float32](deviceLogits)
 	return logits, errors.Join(err, freeReplaced(old, current))
+}
+
+// source returns the padded length of an encoder's input, or 0.
+func (b *textBatch) source() int {
+	if len(b.mask) == 0 {
+		return 0
+	}
+	return backend.ShapesOf(b.mask)[0].Dim(1)
+}
+
+// take returns a copy of the batch, which owns the KV cache from now on.
+func (b *textBatch) take() *textBatch {
+	taken := *b
+	b.cache = nil
+	b.mask = nil
+	return &taken
+}
+
+// free frees the KV cache.
+func (b *textBatch) free() error {
+	taken := b.take()
+	return errors.Join(backend.Free(slices.Concat(taken.cache...)...), backend.Free(taken.mask...))
 }
 
 // freeReplaced frees the buffers of old that are not in current.

@@ -12,6 +12,7 @@ type countingTurn struct{ releases int }
 func (*countingTurn) IsOver() bool { return true }
 func (c *countingTurn) Release()   { c.releases++ }
 func (*countingTurn) Acquire()     {}
+func (*countingTurn) Share()       {}
 
 func TestOneTextYieldsBeforeEachBlock(t *testing.T) {
 	var embedding, class countingTurn

@@ -195,9 +195,9 @@ func (s *Server) writeCompletion(out *stream, r *http.Request, c completionForma
 
 	if c.Stream {
 		if c.StreamOptions.IncludeUsage {
-			out.send(r.Context(), withHead())
+			out.send(withHead())
 		}
-		out.sendText(r.Context(), []byte("data: [DONE]\n\n"))
+		out.sendText([]byte("data: [DONE]\n\n"))
 		return nil
 	}
 

@@ -253,25 +253,23 @@ func FuzzRequests(f *testing.F) {
 	})
 }
 
-// hangingUp is a client that disconnects when it gets the first event. It records all that the server still writes.
+// hangingUp is a client that disconnects when its stream begins. It records all that the server still writes.
 type hangingUp struct {
 	*httptest.ResponseRecorder
 	disconnect func()
 }
 
-func (h hangingUp) Write(b []byte) (int, error) {
+func (h hangingUp) WriteHeader(status int) {
 	h.disconnect()
-	return h.ResponseRecorder.Write(b)
+	h.ResponseRecorder.WriteHeader(status)
 }
 
 func TestADisconnectStopsTheComputation(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t))
 
-	// This bound holds under any scheduling. Until the first event is written, the model can only fill the stream's
-	// buffer, and block on one more event. It sees the disconnect before its next token, so only the text that it
-	// has held back and the error follow.
-	const maxEvents = 1 + streamBuffer + 1 + 2
+	// The model sees the disconnect before its next token, so only the text that it has held back and the error follow.
+	const maxEvents = 1 + 2
 
 	const body = `{"model": "tiny", "prompt": "a", "max_tokens": 200, "stream": true}`
 	if n := strings.Count(s.ok("POST /v1/completions", body).text, "data: "); n < 50 {

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
-	"fmt"
 	"math"
 	"net/http"
 	"slices"
@@ -92,6 +90,7 @@ func (p sampling) config(serverLimit int) (c carillon.GenerationConfig, err erro
 	c.Seed = rng.HashName(rand.Text())
 	if p.Seed != nil {
 		c.Seed = uint64(*p.Seed)
+		c.Alone = true
 	}
 
 	// Greedy decoding ignores top_k and top_p.
@@ -152,10 +151,10 @@ func (s *Server) generate(r *http.Request, out *stream, g generation) (replies [
 			config := g.config
 			config.Seed += uint64(i)
 			if g.isStreamed() {
-				config.OnText = func(_ int, text string) { out.send(ctx, g.onText(i, text)...) }
+				config.OnText = func(_ int, text string) { out.send(g.onText(i, text)...) }
 			}
 			if g.onReasoning != nil {
-				config.OnReasoning = func(_ int, text string) { out.send(ctx, g.onReasoning(i, text)...) }
+				config.OnReasoning = func(_ int, text string) { out.send(g.onReasoning(i, text)...) }
 			}
 
 			reply, err := g.answer(ctx, m, i, config)
@@ -176,84 +175,12 @@ func (s *Server) generate(r *http.Request, out *stream, g generation) (replies [
 
 			replies = append(replies, reply)
 			if g.isStreamed() {
-				out.send(ctx, g.onEnd(i, reply)...)
+				out.send(g.onEnd(i, reply)...)
 			}
 		}
 		return nil
 	})
 	return replies, err
-}
-
-// streamBuffer is the number of events by which the model may get ahead of the client.
-const streamBuffer = 16
-
-// stream writes server-sent events in a separate goroutine, so that a slow client does not block the GPU or CPU that
-// all requests share.
-type stream struct {
-	w       http.ResponseWriter
-	events  chan []byte   // nil until the first event is sent
-	written chan struct{} // closed when all events are written
-}
-
-// send queues events. An event's field "type", if any, is repeated in an "event:" line, as in the Responses API.
-func (s *stream) send(ctx context.Context, events ...object) {
-	for _, e := range events {
-		var text []byte
-		if name, ok := e["type"]; ok {
-			text = fmt.Appendf(text, "event: %s\n", name)
-		}
-
-		data, _ := json.Marshal(e) // Encoding cannot fail, because all numbers are finite.
-		s.sendText(ctx, fmt.Appendf(text, "data: %s\n\n", data))
-	}
-}
-
-// sendText queues an encoded event, and starts the stream on the first call. If the buffer is full, it lets other
-// requests compute while it waits.
-func (s *stream) sendText(ctx context.Context, text []byte) {
-	if s.events == nil {
-		s.w.Header().Set("Content-Type", "text/event-stream")
-		s.events = make(chan []byte, streamBuffer)
-		s.written = make(chan struct{})
-		go s.write()
-	}
-
-	select {
-	case s.events <- text:
-	default:
-		timeslice.Block(ctx, func() { s.events <- text })
-	}
-}
-
-// write sends the queued events to the client. It can ignore a failed write, because net/http then cancels the
-// request's context, which stops the generation.
-func (s *stream) write() {
-	defer close(s.written)
-	for text := range s.events {
-		_, _ = s.w.Write(text)
-		_ = http.NewResponseController(s.w).Flush()
-	}
-}
-
-// streaming returns a handler that may write to a stream. Once the stream has begun, an error is sent as its last event.
-func (s *Server) streaming(handle func(*stream, *http.Request) error) handler {
-	return func(w http.ResponseWriter, r *http.Request) (err error) {
-		out := &stream{w: w}
-		defer func() {
-			if out.events == nil {
-				return
-			}
-
-			if err != nil {
-				out.send(r.Context(), errorObject(s.forClient(r, err)))
-				err = nil
-			}
-			close(out.events)
-			<-out.written
-		}()
-
-		return handle(out, r)
-	}
 }
 
 // finite converts a log-probability for JSON, which has neither NaN nor infinity. NaN becomes null, and other values

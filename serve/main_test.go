@@ -93,13 +93,14 @@ func start(t testing.TB, models ...carillon.NamedModel) *testServer {
 	return startWith(t, Config{Models: models})
 }
 
-func startWith(t testing.TB, c Config) *testServer {
+func startWith(t testing.TB, c Config) *testServer { return startIn(t, env, c) }
+
+func startIn(t testing.TB, env carillon.Env, c Config) *testServer {
 	c.Listen = cmp.Or(c.Listen, "127.0.0.1:0")
 	c.Dir = cmp.Or(c.Dir, t.TempDir())
 
 	var mu sync.Mutex
 	var lines string
-	env := env
 	env.OnEvent = func(e carillon.Event) {
 		mu.Lock()
 		defer mu.Unlock()

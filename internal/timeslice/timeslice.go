@@ -12,6 +12,8 @@ type Turn interface {
 	Release()
 	// Acquire waits until the other computations have had their time slices.
 	Acquire()
+	// Share says that the computation has joined a batch, which limits its memory from now on.
+	Share()
 }
 
 type key struct{}
@@ -30,9 +32,10 @@ func Yield(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Block calls wait, a blocking operation, and releases the turn meanwhile so that other computations can run.
+// Block is for a computation that has joined a batch. It releases the turn while wait blocks, so that other computations can run.
 func Block(ctx context.Context, wait func()) {
 	if t, ok := ctx.Value(key{}).(Turn); ok {
+		t.Share()
 		t.Release()
 		defer t.Acquire()
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"carillon/backend"
 	"carillon/data/chat"
 	"carillon/internal/timeslice"
 	"carillon/job"
@@ -34,6 +35,9 @@ type GenerationConfig struct {
 	// ChatTemplateKwargs are variables for the chat template, in addition to those that the model was trained with.
 	// A variable that the template never reads is an error.
 	ChatTemplateKwargs job.Kwargs
+
+	// Alone keeps a server from batching this request with others on a GPU or TPU, where that would change its rounding.
+	Alone bool
 
 	// OnText, if set, is called with the prompt's index and each piece of the answer, as soon as the piece is final.
 	// With beam search, that is only when the answer is complete.
@@ -131,7 +135,7 @@ func (a *Model) generate(ctx context.Context, prompts []prompt, config Generatio
 		}
 	}
 
-	added, err := a.generateTokens(tokens, settings)
+	added, err := a.generateTokens(ctx, tokens, settings, config.Alone)
 	if err != nil {
 		return nil, err
 	}
@@ -150,13 +154,30 @@ func (a *Model) generate(ctx context.Context, prompts []prompt, config Generatio
 	return answers, cmp.Or(ctx.Err(), a.tok.Err())
 }
 
-func (a *Model) generateTokens(prompts [][]int32, c decoding.Config) ([][]int32, error) {
+// generateTokens returns the new tokens of each prompt. A single prompt shares its steps with the model's other callers, unless that
+// would change its answer on a CPU.
+func (a *Model) generateTokens(ctx context.Context, prompts [][]int32, c decoding.Config, alone bool) ([][]int32, error) {
 	session, err := a.Session()
 	if err != nil {
 		return nil, err
 	}
 
-	return session.Generate(prompts, c)
+	be := session.Backend()
+	mayShare := be.AddsInOrder() || (backend.IsDevice(be.Kind()) && !alone)
+	if !mayShare || len(prompts) != 1 || c.Beams() > 1 {
+		return session.Generate(prompts, c)
+	}
+
+	if a.batcher == nil {
+		a.batcher = session.NewBatcher()
+	}
+
+	// Cancelling one request must not interrupt a step that others need.
+	added, err := a.batcher.Generate(prompts[0], c, model.Caller{
+		Yield: a.yield(context.WithoutCancel(ctx)),
+		Wait:  func(wait func()) { timeslice.Block(ctx, wait) },
+	})
+	return [][]int32{added}, err
 }
 
 // yield returns a callback with which a long computation pauses to let other requests run. They may load a different

@@ -15,7 +15,8 @@ type Model struct {
 	*Base
 	name       string // the adapter's name, for messages
 	slot       *slot
-	trainables []float32 // the adapter's parameters as one vector; nil means the method's initial values
+	trainables []float32      // the adapter's parameters as one vector; nil means the method's initial values
+	batcher    *model.Batcher // nil until a single prompt is answered
 
 	Input job.InputFormat // format of the data that the adapter, or else the full model, was trained on
 }

@@ -2,7 +2,7 @@
 //
 // The operator lists the models, and a request can only choose among their ids. A model is opened when it is first
 // used. All models share a predict.Library, so that each base model is in memory once. Clients take turns on the
-// device in time slices. Requests are not batched together, so a response does not depend on other requests.
+// device in time slices. Requests that generate text with one model share its steps (model.Batcher).
 //
 // The library is replaced by an empty one after an internal error, and when too many models are open. The old
 // library is closed when its last request ends. At most two libraries exist at a time: if the new one fills up

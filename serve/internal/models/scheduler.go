@@ -9,7 +9,8 @@ import (
 const (
 	timeSlice = 200 * time.Millisecond
 
-	// maxInFlight limits the requests of one client that are in progress, because each may hold a KV cache.
+	// maxInFlight limits the requests of one client that are in progress, because each may hold a KV cache. Those in a shared batch do not
+	// count.
 	maxInFlight = 4
 )
 
@@ -40,6 +41,7 @@ type client struct {
 type turn struct {
 	next, device chan struct{}
 	since        time.Time
+	leave        func() // gives up the request's place among maxInFlight; it may be called repeatedly
 }
 
 // IsOver reports whether the request has used up its time slice.
@@ -59,19 +61,22 @@ func (t *turn) Acquire() {
 	t.since = time.Now()
 }
 
+// Share lets another request of the client begin.
+func (t *turn) Share() { t.leave() }
+
 // run waits for the named client's turn, and calls compute while it holds the device.
 func (s *scheduler) run(ctx context.Context, name string, compute func(*turn) error) error {
 	c := s.count(name, 1)
 	defer s.count(name, -1)
 
+	t := &turn{next: c.next, device: s.device, leave: sync.OnceFunc(func() { <-c.begun })}
 	select {
 	case c.begun <- struct{}{}:
-		defer func() { <-c.begun }()
+		defer t.leave()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 
-	t := &turn{next: c.next, device: s.device}
 	t.Acquire()
 	defer t.Release()
 
