@@ -40,6 +40,9 @@ type Model struct {
 	// BF16 multiplies matrices in bfloat16, and stores the activations for the backward pass in bfloat16. Sums, norms,
 	// softmax, logits and the trained parameters stay in float32. Only for GPUs and TPUs.
 	BF16 *bool `json:"bf16,omitempty"`
+	// Int16 makes training on a CPU multiply by the frozen weights [in 16-bit integers](backends.md#integers-on-a-cpu). It is faster,
+	// and needs their memory twice. Validation, scores and answers stay in float32.
+	Int16 *bool `json:"int16,omitempty"`
 	// FlashAttention computes a decoder's attention with [cuDNN's flash attention](backends.md#flash-attention). It requires
 	// bf16 and an NVIDIA GPU, and cannot be combined with method prefix. It has never run on a real GPU, so it is tested on your
 	// GPU before training starts.

@@ -74,7 +74,7 @@ func (s *Session) Open(in shard.Batch, dropout rng.Key) (*Backward, error) {
 // open is Open for a batch that is already arranged.
 func (s *Session) open(in shard.Batch, passes []arranged, dropout rng.Key, scope passScope) (*Backward, error) {
 	in.Task = s.task.name
-	b, err := s.openPasses(s.trainables, passes, dropout, in.Predicted())
+	b, err := s.openPasses(programKey{kind: gradients}, s.trainables, passes, dropout, in.Predicted())
 	if err != nil {
 		return nil, err
 	}
@@ -91,11 +91,12 @@ func (s *Session) open(in shard.Batch, passes []arranged, dropout rng.Key, scope
 
 // openPasses prepares the passes of a batch with the given number of targets, without the auxiliary loss terms. The result holds s.mu
 // for reading until it is closed.
-func (s *Session) openPasses(trained *trainables, passes []arranged, dropout rng.Key, targets int64) (b *Backward, err error) {
+func (s *Session) openPasses(key programKey, trained *trainables, passes []arranged, dropout rng.Key, targets int64) (*Backward, error) {
 	s.mu.RLock()
 
+	var b *Backward
 	for i, in := range passes {
-		r, err := s.startBatch(programKey{kind: gradients}, in, dropout)
+		r, err := s.startBatch(key, in, dropout)
 		switch {
 		case err != nil && b == nil:
 			s.mu.RUnlock()

@@ -137,7 +137,7 @@ func (s *Session) CheckQuantizer(q allreduce.Quantizer) error {
 	return try(func() error { return s.quantizer().Check(q, s.task.bf16) })
 }
 
-// checkDevice returns an error if the task asks for bf16 or flash attention, and the backend or the model does
+// checkDevice returns an error if the task asks for bf16, int16 or flash attention, and the backend or the model does
 // not support it.
 func (m *Model) checkDevice(t task, o outline) error {
 	if obstacle := o.params.FlashObstacle(); t.flash && obstacle != "" {
@@ -153,6 +153,8 @@ func (m *Model) checkDevice(t task, o outline) error {
 	case t.bf16 && !backend.IsDevice(m.backendKind):
 		return fmt.Errorf("bf16 is true, and the backend is %s; use %s or %s: bf16 is slower elsewhere",
 			m.backendKind, backend.CUDA, backend.TPU)
+	case t.int16:
+		return m.checkIntegers()
 	}
 	return nil
 }

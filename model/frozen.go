@@ -18,8 +18,9 @@ import (
 
 // bufferKey identifies a frozen parameter on the device.
 type bufferKey struct {
-	name   string
-	format precision.Format
+	name     string
+	format   precision.Format
+	isPacked bool // whether these are its integers (integers.go), which have no format
 }
 
 // formatOf returns the format in which the backend stores a frozen parameter. bf16 is the job's setting of that name.

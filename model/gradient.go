@@ -64,7 +64,7 @@ func (s *Session) Loss(in shard.Batch, yield func() error) (loss float32, logits
 
 // passLoss is Loss for one pass. It fills in the logits of that pass's rows, unless they are nil.
 func (s *Session) passLoss(a arranged, logits []float32, yield func() error) (loss float32, err error) {
-	b, err := s.openPasses(s.trainables, []arranged{a}, rng.Key{}, 0)
+	b, err := s.openPasses(programKey{kind: gradients}, s.trainables, []arranged{a}, rng.Key{}, 0)
 	if err != nil {
 		return 0, err
 	}

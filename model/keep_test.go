@@ -133,7 +133,7 @@ func TestBF16GivesThePolicyItsSampledLogProbabilities(t *testing.T) {
 	tokens := slices.Concat(prompt, answers[0].Tokens)
 	in := shard.Batch{Rows: 1, Len: len(tokens), Tokens: tokens, Labels: tokens, Mask: slices.Repeat([]int32{1}, len(tokens))}
 
-	reference, err := s.ReferenceOutputs(in, nil)
+	reference, err := s.ReferenceOutputs(in, true, nil)
 	check(t, err)
 	b, policy, err := s.StartRows(in, rng.Key{}, nil)
 	check(t, err)

@@ -18,7 +18,7 @@ import (
 // Memory is the device memory that computing one lane's gradient needs, in bytes.
 type Memory struct {
 	Frozen       int64          // frozen parameters
-	Base         int64          // the part of Frozen that is the base model; the rest is the reference model of a loss such as DPO
+	Base         int64          // the part of Frozen that is the base model; the rest is its integers, and DPO's reference model
 	BaseUnit     int64          // the most of Base that one program reads
 	Trained      int64          // the device's copy of the trainable parameters
 	Activations  int64          // peak of the intermediate results
@@ -63,7 +63,7 @@ func (s *Session) shapesOf(settings Settings) []layout.Shape {
 
 // memoryAt is GradientMemory for lanes of one shape.
 func (s *Session) memoryAt(settings Settings, shape layout.Shape) (m Memory, err error) {
-	m = Memory{Frozen: s.frozenBytes, Base: s.frozenBytes, Buckets: s.Buckets(), Quantizes: s.QuantizesOnDevice()}
+	m = Memory{Frozen: s.frozenBytes + s.integerBytes, Base: s.frozenBytes, Buckets: s.Buckets(), Quantizes: s.QuantizesOnDevice()}
 	for _, decls := range s.frozenOf {
 		var bytes int64
 		for _, d := range decls {

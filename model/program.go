@@ -39,6 +39,7 @@ type programKey struct {
 	slots        int  // capacity of the KV cache, in tokens
 	beams        int  // rows generated per prompt; a generation step reorders its rows if this is above 1
 	logProbs     bool // whether generation returns log-probabilities at the task's temperature instead of logits
+	validates    bool // with int16: whether only the forward half of a gradient's pass runs, and in float32
 	term         int  // 0 for the task's own loss, or i+1 for the auxiliary loss lossTerms[i]
 }
 
@@ -239,13 +240,19 @@ func (b *unitGraph) parameter(d nn.Decl) *Node {
 	bf16 := b.session.task.bf16
 	f := m.formatOf(d, bf16)
 
-	var stored []*Node
-	for _, shape := range f.Shapes(d.Shape) {
-		stored = append(stored, Parameter(b.graph, fmt.Sprintf("frozen_%d", b.graph.NumParameters()), shape))
-	}
-
+	w := f.Decode(b.frozenInputs(f.Shapes(d.Shape)), d.Shape)
 	b.program.frozen = append(b.program.frozen, m.frozen(d, bf16)...)
-	return f.Decode(stored, d.Shape)
+
+	b.addIntegers(d, w)
+	return w
+}
+
+// frozenInputs creates the inputs for the stored tensors of a frozen parameter.
+func (b *unitGraph) frozenInputs(all []shapes.Shape) (inputs []*Node) {
+	for _, shape := range all {
+		inputs = append(inputs, Parameter(b.graph, fmt.Sprintf("frozen_%d", b.graph.NumParameters()), shape))
+	}
+	return inputs
 }
 
 // params returns the nn.Params from which the layers of g get their parameters, with the task's precision and attention kernel.

@@ -16,13 +16,7 @@ type Linear struct {
 
 // Apply returns the output [..., Out] of the unmodified base layer, for an input [..., In].
 func (m Linear) Apply(x *Node) *Node {
-	var y *Node
-	if m.InOut {
-		y = Mat(x, m.W)
-	} else {
-		y = MatT(x, m.W)
-	}
-
+	y := multiply(x, m.W, !m.InOut)
 	if m.Bias != nil {
 		y = AddVector(y, m.Bias)
 	}
@@ -63,6 +57,10 @@ func applyLinear(p Params, m Linear) *Node {
 	m.Role = p.role
 	if m.Name == "" {
 		m.Name = p.In("weight").path
+	}
+
+	if m.Role != Router {
+		p.b.multiplied[m.W] = true
 	}
 
 	// The layers outside the blocks compute the logits and the scores that a loss reads, and rounding a router's logits

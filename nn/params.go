@@ -55,6 +55,8 @@ type builder struct {
 	flash    flashState
 	angles   []blockAngles // see Rotary.AnglesOfBlock
 
+	multiplied map[*Node]bool // see MayUseIntegers
+
 	trained        int   // how often a trainable parameter has been used so far
 	balance        *Node // see BalanceLoad; may be nil
 	assumesGrouped bool  // see AssumeGroupedKernel
@@ -80,6 +82,8 @@ func NewParams(g *Graph, m Method, source func(Decl) *Node, dropout *Node) Param
 			dropout: dropout,
 			at:      Unit{Stack: 0, Layer: Between},
 			users:   map[string][]Unit{},
+
+			multiplied: map[*Node]bool{},
 		},
 	}
 }

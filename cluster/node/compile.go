@@ -190,7 +190,7 @@ func (c compiler) settingsOn(be *backend.Backend, settings model.Settings, info 
 		settings.DeviceDefaults.GradientCheckpointingFrom = job.AllLengths
 	}
 
-	c.log.Info("device settings", "chosen", settings.DeviceSettings().String())
+	c.log.Info("device settings", "chosen", settings.DeviceSettings().String(), "int16", settings.UsesInt16())
 	return settings, nil
 }
 

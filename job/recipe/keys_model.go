@@ -49,6 +49,17 @@ func modelKeys() []key {
 		},
 		{name: "bf16", role: ShapesModel, doc: "[true where the device supports it](backends.md#on-a-gpu-or-tpu)", remote: anyValue},
 		{
+			name: "int16",
+			doc:  "false",
+			role: ShapesModel,
+			check: func(r *resolver) string {
+				s := r.spec
+				return when(s.UsesInt16() && (s.Method == "full" || s.BaseBits() != 0),
+					"true without frozen float32 weights; it cannot be combined with method full, load_in_4bit or load_in_8bit")
+			},
+			remote: anyValue,
+		},
+		{
 			name: "flash_attention",
 			doc:  "[true where the GPU and the model support it](backends.md#flash-attention)",
 			role: ShapesModel,

@@ -56,8 +56,8 @@ type Lane struct {
 func (o Objective) Forward(s *model.Session, b *shard.Batch, dropout rng.Key, yield func() error) (l *Lane, err error) {
 	task := o.Settings.TaskType.Groups()
 	l = &Lane{session: s, dropout: dropout, groups: groupsOf(b)}
+	evaluation := dropout == rng.Key{}
 	if o.Settings.TaskType.Example() == tasks.Prompt {
-		evaluation := dropout == rng.Key{}
 		if l.groups, err = o.Sample(s, b, evaluation, yield); err != nil {
 			return nil, err
 		}
@@ -66,7 +66,8 @@ func (o Objective) Forward(s *model.Session, b *shard.Batch, dropout rng.Key, yi
 	l.layOut(o.Settings.TaskType)
 
 	if task.Reference {
-		if err := o.References.fill(s, b, l.groups, yield); err != nil {
+		reference := func(in shard.Batch) ([]float32, error) { return s.ReferenceOutputs(in, evaluation, yield) }
+		if err := o.References.fill(s, b, l.groups, reference); err != nil {
 			return nil, err
 		}
 	}

@@ -92,13 +92,16 @@ func (r *References) Learn(examples []int, words []float32) {
 	}
 }
 
+// referenceModel returns the model.Session.ReferenceOutputs of a batch.
+type referenceModel func(shard.Batch) ([]float32, error)
+
 // fill sets the Reference of each row of a batch's groups. Without a cache, r is nil.
-func (r *References) fill(s *model.Session, b *shard.Batch, groups []objectives.Group, yield func() error) (err error) {
+func (r *References) fill(s *model.Session, b *shard.Batch, groups []objectives.Group, run referenceModel) (err error) {
 	var all [][2]float64
 	if r == nil {
-		all, err = referencesOf(s, b, yield)
+		all, err = referencesOf(s, b, run)
 	} else {
-		all, err = r.of(s, b, yield)
+		all, err = r.of(s, b, run)
 	}
 
 	for i, logProbs := range all {
@@ -110,7 +113,7 @@ func (r *References) fill(s *model.Session, b *shard.Batch, groups []objectives.
 }
 
 // of returns the log-probabilities of a batch's pairs. It runs the first lane of each pair that it lacks.
-func (r *References) of(s *model.Session, b *shard.Batch, yield func() error) (all [][2]float64, _ error) {
+func (r *References) of(s *model.Session, b *shard.Batch, run referenceModel) (all [][2]float64, _ error) {
 	for i, example := range b.Examples() {
 		logProbs := r.get(example)
 		if isKnown(logProbs) {
@@ -119,7 +122,7 @@ func (r *References) of(s *model.Session, b *shard.Batch, yield func() error) (a
 		}
 
 		lane := b.FirstLane(i)
-		computed, err := referencesOf(s, lane, yield)
+		computed, err := referencesOf(s, lane, run)
 		if err != nil {
 			return nil, err
 		}
@@ -140,11 +143,11 @@ func (r *References) of(s *model.Session, b *shard.Batch, yield func() error) (a
 }
 
 // referencesOf runs the reference model on a lane.
-func referencesOf(s *model.Session, b *shard.Batch, yield func() error) (all [][2]float64, _ error) {
+func referencesOf(s *model.Session, b *shard.Batch, run referenceModel) (all [][2]float64, _ error) {
 	l := &Lane{session: s, groups: groupsOf(b)}
 	l.layOut(s.Task())
 
-	outputs, err := s.ReferenceOutputs(l.batch, yield)
+	outputs, err := run(l.batch)
 	if err != nil {
 		return nil, err
 	}

@@ -32,11 +32,15 @@ func preferences(t *testing.T) (*shard.Set, shard.Sampler) {
 
 // referencesAt returns the references of a step's lanes, and how many units of the model have run for them.
 func (f fixture) referencesAt(r *References, set *shard.Set, p shard.Sampler, step uint64) (all [][2]float64, units int) {
+	run := func(in shard.Batch) ([]float32, error) {
+		return f.session.ReferenceOutputs(in, false, func() error { units++; return nil })
+	}
+
 	r.Begin(step)
 	for lane := range p.Lanes {
 		var b shard.Batch
 		set.Batch(&b, p, step, lane)
-		all = append(all, must(r.of(f.session, &b, func() error { units++; return nil }))...)
+		all = append(all, must(r.of(f.session, &b, run))...)
 	}
 	return all, units
 }

@@ -158,6 +158,9 @@ func (j Plan) frozenHint() string {
 	if j.LoadIn4Bit || j.Method == "full" {
 		return "a smaller base_model"
 	}
+	if j.UsesInt16() {
+		return "int16: false, or a smaller base_model"
+	}
 	return "load_in_4bit: true, or a smaller base_model"
 }
 
@@ -424,7 +427,7 @@ func (j Plan) On(c backend.Choice, recorded *job.DeviceSettings) (_ Plan, err er
 // OnBackend returns the plan with the model's memory estimates recomputed for the backend in j.Kind, such as CUDA. It
 // returns an error if that backend cannot train the job.
 func (j Plan) OnBackend() (_ Plan, err error) {
-	if backend.IsDevice(j.Kind) || j.DeviceSettings().BF16 {
+	if backend.IsDevice(j.Kind) || j.DeviceSettings().BF16 || j.UsesInt16() {
 		j.Base.Memory, err = model.MemoryOn(j.Kind, j.Settings)
 	}
 	return j, job.BadInput(err)
