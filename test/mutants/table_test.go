@@ -63,7 +63,7 @@ var mutants = []mutant{
 		"if l == localLanes[0] {",
 		[]string{lives}},
 	{"a-reference-is-that-of-the-first-draw", "a node computes a missing reference in the present lane", "model/groups/references.go",
-		"lane := b.FirstLane(i)", "lane := b",
+		"lane := b.FirstLane(i)", "lane, _ := b, i",
 		[]string{"model/groups TestAReferenceIsComputedOnceWithTheSameBits"}},
 	{"a-reference-is-that-of-the-first-draw", "references outlive a rollback", "model/groups/references.go",
 		"if step <= r.step {", "if false {",
