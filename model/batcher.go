@@ -7,8 +7,11 @@ import (
 	"carillon/model/decoding"
 )
 
-// maxSharedTokens limits the KV cache with which a Batcher admits another text, in tokens of all rows together.
-const maxSharedTokens = 16 << 10
+// maxSharedTokens limits the size to which the KV cache of several texts may grow, in tokens of all rows together.
+const maxSharedTokens = 32 << 10
+
+// sharedRows are the sizes of a Batcher's batches. They are few, because each needs its own programs.
+var sharedRows = []int{1, 4, 8, generateRows}
 
 // A Batcher generates the texts of several callers in one batch, which they join and leave between steps (continuous batching: Yu et
 // al., 2022, https://www.usenix.org/conference/osdi22/presentation/yu). Each caller reads its own prompt. One of them, the leader, then
@@ -28,8 +31,10 @@ type Batcher struct {
 type Caller struct {
 	// Yield is like decoding.Config.Yield for the steps of a shared batch. An error ends the texts of all callers.
 	Yield func() error
-	// Wait lets others have their turns while wait blocks.
-	Wait func(wait func())
+	// Pass lets others have their turns, even if the caller's is not over.
+	Pass func()
+	// Follow lets others have their turns while wait blocks, and another caller generates the text.
+	Follow func(wait func())
 }
 
 // sharedText is one caller's text.
@@ -37,6 +42,7 @@ type sharedText struct {
 	search decoding.Search
 	token  int32 // the newest token, which the next step reads
 	source int   // the padded length of an encoder's input, or 0
+	limit  int   // the most tokens that its self-attention may cache
 	at     cacheRow
 
 	err  error
@@ -64,7 +70,13 @@ func (b *Batcher) Generate(prompt []int32, c decoding.Config, caller Caller) (_ 
 
 	b.session.limitPrograms()
 	logits, err := b.locked(own.prefill)
-	t := &sharedText{search: g.newSearch(prompt, 0), source: own.source(), at: cacheRow{batch: own}, wake: make(chan struct{}, 1)}
+	t := &sharedText{
+		search: g.newSearch(prompt, 0),
+		source: own.source(),
+		limit:  int(own.positions[0]) + c.MaxNewTokens,
+		at:     cacheRow{batch: own},
+		wake:   make(chan struct{}, 1),
+	}
 
 	// The text continues alone for as long as the batch has no room.
 	for err == nil && !t.add(logits) {
@@ -96,22 +108,27 @@ func (t *sharedText) add(logits []float32) bool {
 	return t.search.Done()
 }
 
-// admits reports whether the batch has room for another text.
+// admits reports whether the batch has room for another text, even if all texts reach their limits.
 func (b *Batcher) admits(t *sharedText) bool {
-	if len(b.texts) == 0 {
+	switch len(b.texts) {
+	case 0:
 		return true
+	case generateRows:
+		return false
 	}
 
-	shape := b.shapeFor(append(slices.Clip(b.texts), t))
-	return shape.rows <= generateRows && shape.rows*(shape.slots+shape.source) <= maxSharedTokens
+	texts := append(slices.Clip(b.texts), t)
+	shape := b.shapeFor(texts)
+	for _, t := range texts {
+		shape.slots = max(shape.slots, b.session.doubledLength(t.limit))
+	}
+	return shape.rows*(shape.slots+shape.source) <= maxSharedTokens
 }
 
-// shapeFor returns the shape of a batch in which texts can take their next step. Few shapes exist, because each needs its own programs.
+// shapeFor returns the shape of a batch in which texts can take their next step.
 func (b *Batcher) shapeFor(texts []*sharedText) cacheShape {
-	shape := cacheShape{rows: 1}
-	for shape.rows < len(texts) {
-		shape.rows *= 4
-	}
+	size, _ := slices.BinarySearch(sharedRows, len(texts))
+	shape := cacheShape{rows: sharedRows[size]}
 
 	for _, t := range texts {
 		shape.slots = max(shape.slots, b.session.doubledLength(int(t.at.position())+2))
@@ -130,7 +147,7 @@ func (b *Batcher) join(t *sharedText, caller Caller) error {
 		t.at.batch = b.batch
 	} else {
 		b.changed = true
-		caller.Wait(func() { <-t.wake })
+		caller.Follow(func() { <-t.wake })
 	}
 
 	if slices.Contains(b.texts, t) {
@@ -170,7 +187,7 @@ func (b *Batcher) lead(own *sharedText, caller Caller) (err error) {
 
 		// Callers that have left need a turn to return, and more may be waiting behind those that have joined.
 		if hasChanged {
-			caller.Wait(func() {})
+			caller.Pass()
 		}
 	}
 }

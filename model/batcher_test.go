@@ -61,11 +61,12 @@ func generateTogether(b *Batcher, requests []*request, fail func() error) {
 		}
 		return fail()
 	}
-	caller.Wait = func(wait func()) {
+	caller.Follow = func(wait func()) {
 		turn.Unlock()
 		wait()
 		turn.Lock()
 	}
+	caller.Pass = func() { caller.Follow(func() {}) }
 
 	turn.Lock()
 	startNext()
@@ -158,13 +159,13 @@ func TestAFailedStepEndsAllTextsAndNoLaterOnes(t *testing.T) {
 func TestLongTextsShareSmallerBatches(t *testing.T) {
 	b := full("t5", "base").start(t, openModel(t, backendtest.Go(t), "t5"), openFixture(t, "t5/base")).NewBatcher()
 
-	for position, want := range map[int32]int{100: 16, 1000: 16, 1500: 4, 4000: 4, 5000: 1} {
-		text := &sharedText{at: cacheRow{batch: &textBatch{positions: []int32{position}}}}
+	for limit, want := range map[int]int{100: 16, 2048: 16, 2049: 8, 8000: 4, 9000: 1} {
+		text := &sharedText{limit: limit, at: cacheRow{batch: &textBatch{positions: []int32{10}}}}
 		for b.texts = nil; b.admits(text); {
 			b.texts = append(b.texts, text)
 		}
 		if len(b.texts) != want {
-			t.Errorf("%d texts of %d tokens share a batch, want %d", len(b.texts), position, want)
+			t.Errorf("%d texts that may grow to %d tokens share a batch, want %d", len(b.texts), limit, want)
 		}
 	}
 }

@@ -39,8 +39,8 @@ func (s *Session) Gradient(in shard.Batch, dropout rng.Key, grad []float32) (los
 }
 
 // Loss returns the summed loss of a batch like Gradient, but without dropout, NEFTune's noise and auxiliary losses. For
-// the task seq_cls it also returns the logits, [Rows, classes]. It reuses the programs of Gradient, so a session that
-// trains compiles at most a small one for the head.
+// the task seq_cls it also returns the logits, [Rows, classes]. Without int16 it reuses the programs of Gradient, so a session
+// that trains compiles at most a small one for the head.
 //
 // yield, if not nil, is called before each transformer block, so that other work can use the session meanwhile. That
 // work must restore the session's parameters before yield returns. An error from yield ends the pass.
@@ -64,7 +64,7 @@ func (s *Session) Loss(in shard.Batch, yield func() error) (loss float32, logits
 
 // passLoss is Loss for one pass. It fills in the logits of that pass's rows, unless they are nil.
 func (s *Session) passLoss(a arranged, logits []float32, yield func() error) (loss float32, err error) {
-	b, err := s.openPasses(programKey{kind: gradients}, s.trainables, []arranged{a}, rng.Key{}, 0)
+	b, err := s.openPasses(s.gradientKey(true), s.trainables, []arranged{a}, rng.Key{}, 0)
 	if err != nil {
 		return 0, err
 	}

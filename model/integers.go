@@ -101,3 +101,8 @@ func (m *Model) packed(d nn.Decl) ([]compute.Buffer, error) {
 	m.buffers[key] = packed
 	return packed, nil
 }
+
+// gradientKey returns the kind of pass for a training or a validation batch. Without int16, they share their programs.
+func (s *Session) gradientKey(validates bool) programKey {
+	return programKey{kind: gradients, validates: validates && s.task.int16}
+}

@@ -35,7 +35,7 @@ func relativeError(got, want []float32) float64 {
 }
 
 // GPT-2 stores its matrices transposed, and T5 ties its head to two tables.
-func TestIntegersRoundTheGradientAndNoLogits_XLA(t *testing.T) {
+func TestIntegersRoundTheGradientAndNoValidation_XLA(t *testing.T) {
 	be := backendtest.XLA(t)
 	if !be.AddsInOrder() {
 		t.Skipf("this test needs the CPU with AVX2 or NEON; the backend is %s", be.Why())
@@ -47,7 +47,7 @@ func TestIntegersRoundTheGradientAndNoLogits_XLA(t *testing.T) {
 			m := openModel(t, be, name)
 			in := openFixture(t, name+"/base").batch()
 
-			compute := func(task task) (gradient, logits []float32) {
+			compute := func(task task) (gradient, outputs []float32) {
 				s := startTask(t, m, loraWithDropout, task)
 				check(t, s.Upload(disturbed(s, rng.Key{1, 2})))
 
@@ -55,18 +55,20 @@ func TestIntegersRoundTheGradientAndNoLogits_XLA(t *testing.T) {
 				_, err := s.Gradient(in, rng.Key{3, 4}, gradient)
 				check(t, err)
 
-				logits, err = s.Logits(in)
+				logits, err := s.Logits(in)
 				check(t, err)
-				return gradient, logits
+				loss, _, err := s.Loss(in, nil)
+				check(t, err)
+				return gradient, append(logits, loss)
 			}
 
-			want, wantLogits := compute(ownTask(m.arch))
-			got, gotLogits := compute(inIntegers(m))
+			want, wantOutputs := compute(ownTask(m.arch))
+			got, gotOutputs := compute(inIntegers(m))
 			if off := relativeError(got, want); !(off > 0 && off < 2e-3) {
 				t.Errorf("the gradient has a relative error of %.2g, want a small one", off)
 			}
-			if !slices.Equal(gotLogits, wantLogits) {
-				t.Error("the logits are not those of float32")
+			if !slices.Equal(gotOutputs, wantOutputs) {
+				t.Error("the logits or the validation loss are not those of float32")
 			}
 		})
 	}

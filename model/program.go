@@ -39,7 +39,7 @@ type programKey struct {
 	slots        int  // capacity of the KV cache, in tokens
 	beams        int  // rows generated per prompt; a generation step reorders its rows if this is above 1
 	logProbs     bool // whether generation returns log-probabilities at the task's temperature instead of logits
-	validates    bool // with int16: whether only the forward half of a gradient's pass runs, and in float32
+	validates    bool // with int16: whether a gradient's programs run for a validation batch, and so in float32
 	term         int  // 0 for the task's own loss, or i+1 for the auxiliary loss lossTerms[i]
 }
 

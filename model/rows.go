@@ -50,13 +50,13 @@ func (b *unitGraph) rowOutputs(p nn.Params, in runNodes) *Node {
 // Call SetWeights before the backward half. yield, if not nil, is called between units, so that other work can use the session
 // meanwhile. An error from it ends the pass. The zero dropout key marks a validation batch, which never gets int16.
 func (s *Session) StartRows(in shard.Batch, dropout rng.Key, yield func() error) (*Backward, []float32, error) {
-	return s.forwardRows(s.rowsKey(dropout == rng.Key{}), s.trainables, in, dropout, yield)
+	return s.forwardRows(s.gradientKey(dropout == rng.Key{}), s.trainables, in, dropout, yield)
 }
 
 // ReferenceOutputs computes the outputs that StartRows would return with the parameters that KeepReference saved.
 // It runs the same programs, so equal parameters give equal bits.
 func (s *Session) ReferenceOutputs(in shard.Batch, validates bool, yield func() error) ([]float32, error) {
-	b, y, err := s.forwardRows(s.rowsKey(validates), s.reference, in, rng.Key{}, yield)
+	b, y, err := s.forwardRows(s.gradientKey(validates), s.reference, in, rng.Key{}, yield)
 	if err != nil {
 		return nil, err
 	}
@@ -90,11 +90,6 @@ func KeepReference(all ...*Session) (err error) {
 		err = errors.Join(err, s.reference.renew())
 	}
 	return err
-}
-
-// rowsKey returns the kind of pass for a training or a validation batch. Without int16, they share their programs.
-func (s *Session) rowsKey(validates bool) programKey {
-	return programKey{kind: gradients, validates: validates && s.task.int16}
 }
 
 // forwardRows is StartRows with the given parameters.

@@ -75,7 +75,7 @@ func (b *textBatch) generate(searches []decoding.Search) (texts [][]int32, err e
 	}
 
 	for {
-		// The searches call the streaming callbacks, which may block until a client reads the text. Unlock the session meanwhile.
+		// The searches call the streaming callbacks, which may block. Unlock the session meanwhile.
 		var more bool
 		b.session.unlocked(func() { more = b.add(searches, logits, tokens, parentRows) })
 		if !more {

@@ -20,8 +20,8 @@ const maxRatio = 2
 // grpo is the policy gradient with advantages relative to the group (Shao et al., 2024,
 // https://arxiv.org/abs/2402.03300, section 4.1), averaged over all tokens of the step (Yu et al., 2025,
 // https://arxiv.org/abs/2503.14476, section 3.3). Each batch of samples is used for only one update, so PPO's
-// clipping is not needed. On a GPU, sampling and training compute slightly different log-probabilities, and the
-// importance ratio corrects the gradient for that.
+// clipping is not needed. On a GPU and with int16, sampling and training compute slightly different log-probabilities,
+// and the importance ratio corrects the gradient for that.
 //
 // The policy loss is always near zero and shows no progress, so Sums.Loss reports minus the mean reward instead. A
 // group whose rewards are all equal has no gradient, so its Outputs may be nil.

@@ -1,6 +1,7 @@
 package predict_test
 
 import (
+	"context"
 	"testing"
 
 	"carillon/internal/timeslice"
@@ -12,7 +13,9 @@ type countingTurn struct{ releases int }
 func (*countingTurn) IsOver() bool { return true }
 func (c *countingTurn) Release()   { c.releases++ }
 func (*countingTurn) Acquire()     {}
-func (*countingTurn) Share()       {}
+func (*countingTurn) Unreserve()   {}
+
+func (*countingTurn) Reserve(context.Context) error { return nil }
 
 func TestOneTextYieldsBeforeEachBlock(t *testing.T) {
 	var embedding, class countingTurn

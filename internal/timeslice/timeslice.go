@@ -1,5 +1,5 @@
 // Package timeslice lets long computations take turns. A scheduler puts a Turn into a context, and a computation calls Yield
-// wherever it can be interrupted. If the context has no Turn, Yield and Block never wait for one.
+// wherever it can be interrupted. If the context has no Turn, these functions never wait for one.
 package timeslice
 
 import "context"
@@ -12,8 +12,10 @@ type Turn interface {
 	Release()
 	// Acquire waits until the other computations have had their time slices.
 	Acquire()
-	// Share says that the computation has joined a batch, which limits its memory from now on.
-	Share()
+	// Reserve waits until the computation may hold memory of its own, such as a KV cache. It may at its start.
+	Reserve(ctx context.Context) error
+	// Unreserve says that the computation holds no such memory.
+	Unreserve()
 }
 
 type key struct{}
@@ -32,10 +34,25 @@ func Yield(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Block is for a computation that has joined a batch. It releases the turn while wait blocks, so that other computations can run.
+// Reserve calls Turn.Reserve. A computation needs it only after Follow.
+func Reserve(ctx context.Context) error {
+	if t, ok := ctx.Value(key{}).(Turn); ok {
+		return t.Reserve(ctx)
+	}
+	return nil
+}
+
+// Follow is Block for a computation that has handed its memory to a batch, which another one runs.
+func Follow(ctx context.Context, wait func()) {
+	if t, ok := ctx.Value(key{}).(Turn); ok {
+		t.Unreserve()
+	}
+	Block(ctx, wait)
+}
+
+// Block calls wait, a blocking operation, and releases the turn meanwhile so that other computations can run.
 func Block(ctx context.Context, wait func()) {
 	if t, ok := ctx.Value(key{}).(Turn); ok {
-		t.Share()
 		t.Release()
 		defer t.Acquire()
 	}

@@ -54,8 +54,9 @@ func modelKeys() []key {
 			role: ShapesModel,
 			check: func(r *resolver) string {
 				s := r.spec
-				return when(s.UsesInt16() && (s.Method == "full" || s.BaseBits() != 0),
-					"true without frozen float32 weights; it cannot be combined with method full, load_in_4bit or load_in_8bit")
+				return when(s.UsesInt16() && (s.Method == "full" || s.IsFitted() || s.BaseBits() != 0),
+					"true, but this job trains through no frozen float32 weights; "+
+						"it cannot be combined with method full, a classifier of method feature, load_in_4bit or load_in_8bit")
 			},
 			remote: anyValue,
 		},

@@ -157,6 +157,10 @@ func (a *Model) generate(ctx context.Context, prompts []prompt, config Generatio
 // generateTokens returns the new tokens of each prompt. A single prompt shares its steps with the model's other callers, unless that
 // would change its answer on a CPU.
 func (a *Model) generateTokens(ctx context.Context, prompts [][]int32, c decoding.Config, alone bool) ([][]int32, error) {
+	if err := timeslice.Reserve(ctx); err != nil {
+		return nil, err
+	}
+
 	session, err := a.Session()
 	if err != nil {
 		return nil, err
@@ -174,8 +178,9 @@ func (a *Model) generateTokens(ctx context.Context, prompts [][]int32, c decodin
 
 	// Cancelling one request must not interrupt a step that others need.
 	added, err := a.batcher.Generate(prompts[0], c, model.Caller{
-		Yield: a.yield(context.WithoutCancel(ctx)),
-		Wait:  func(wait func()) { timeslice.Block(ctx, wait) },
+		Yield:  a.yield(context.WithoutCancel(ctx)),
+		Pass:   func() { timeslice.Block(ctx, func() {}) },
+		Follow: func(wait func()) { timeslice.Follow(ctx, wait) },
 	})
 	return [][]int32{added}, err
 }

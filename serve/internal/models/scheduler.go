@@ -9,8 +9,8 @@ import (
 const (
 	timeSlice = 200 * time.Millisecond
 
-	// maxInFlight limits the requests of one client that are in progress, because each may hold a KV cache. Those in a shared batch do not
-	// count.
+	// maxInFlight limits the requests of one client that are in progress, because each may hold a KV cache. Those that follow
+	// another in its batch do not count.
 	maxInFlight = 4
 )
 
@@ -39,9 +39,9 @@ type client struct {
 // turn is one request's handle on the scheduler, with which the model yields the device between time slices. It
 // implements timeslice.Turn.
 type turn struct {
-	next, device chan struct{}
-	since        time.Time
-	leave        func() // gives up the request's place among maxInFlight; it may be called repeatedly
+	begun, next, device chan struct{}
+	since               time.Time
+	hasBegun            bool // whether the request has a place in begun
 }
 
 // IsOver reports whether the request has used up its time slice.
@@ -61,21 +61,46 @@ func (t *turn) Acquire() {
 	t.since = time.Now()
 }
 
-// Share lets another request of the client begin.
-func (t *turn) Share() { t.leave() }
+// begin waits for a place among the client's maxInFlight.
+func (t *turn) begin(ctx context.Context) error {
+	select {
+	case t.begun <- struct{}{}:
+		t.hasBegun = true
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// Reserve takes the request's place back, and lets others use the device meanwhile.
+func (t *turn) Reserve(ctx context.Context) error {
+	if t.hasBegun {
+		return nil
+	}
+
+	t.Release()
+	defer t.Acquire()
+	return t.begin(ctx)
+}
+
+// Unreserve lets another request of the client begin.
+func (t *turn) Unreserve() {
+	if t.hasBegun {
+		t.hasBegun = false
+		<-t.begun
+	}
+}
 
 // run waits for the named client's turn, and calls compute while it holds the device.
 func (s *scheduler) run(ctx context.Context, name string, compute func(*turn) error) error {
 	c := s.count(name, 1)
 	defer s.count(name, -1)
 
-	t := &turn{next: c.next, device: s.device, leave: sync.OnceFunc(func() { <-c.begun })}
-	select {
-	case c.begun <- struct{}{}:
-		defer t.leave()
-	case <-ctx.Done():
-		return ctx.Err()
+	t := &turn{begun: c.begun, next: c.next, device: s.device}
+	if err := t.begin(ctx); err != nil {
+		return err
 	}
+	defer t.Unreserve()
 
 	t.Acquire()
 	defer t.Release()
