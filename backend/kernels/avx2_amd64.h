@@ -16,7 +16,7 @@ enum { WIDTH = 8, VECTORS = 2 };
 
 // first returns the mask of the first n floats.
 INLINE __m256i first(long n) {
-	return _mm256_cmpgt_epi32(_mm256_set1_epi32(n), _mm256_setr_epi32(0, 1, 2, 3, 4, 5, 6, 7));
+	return _mm256_cmpgt_epi32(_mm256_set1_epi32((int)n), _mm256_setr_epi32(0, 1, 2, 3, 4, 5, 6, 7));
 }
 
 INLINE vec load(const float *p, long n) {

@@ -50,23 +50,28 @@ INLINE float scale_of(const float *x, long n) {
 	return by_norm < by_largest ? by_largest : by_norm;
 }
 
-// round_block rounds n floats that are a stride apart to depth integers, of which the last are zeros. It returns their scale.
-TARGET static float round_block(int16_t *restrict to, long depth, const float *restrict x, long n, long stride) {
-	float copy[MAX_DEPTH];
-	if (stride != 1 || n < depth) {
-		for (long i = 0; i < depth; i++) {
-			copy[i] = i < n ? x[i * stride] : 0;
-		}
-	}
-	const float *values = stride != 1 || n < depth ? copy : x;
-
-	const float scale = scale_of(values, depth);
+// round_whole rounds a block of floats to integers, and returns their scale.
+TARGET static float round_whole(int16_t *restrict to, const float *restrict x, long depth) {
+	const float scale = scale_of(x, depth);
 	const float factor = 1 / scale;
 	for (long i = 0; i < depth; i++) {
 		// A float of this size has no fraction, so its last bits are the rounded product.
-		to[i] = (int16_t)bits_of(__builtin_fmaf(values[i], factor, 0x1.8p23F));
+		to[i] = (int16_t)bits_of(__builtin_fmaf(x[i], factor, 0x1.8p23F));
 	}
 	return scale;
+}
+
+// round_block is round_whole for n floats that are a stride apart. Zeros fill the block.
+TARGET static float round_block(int16_t *to, long depth, const float *x, long n, long stride) {
+	if (stride == 1 && n == depth) {
+		return round_whole(to, x, depth);
+	}
+
+	float copy[MAX_DEPTH] = {};
+	for (long i = 0; i < n; i++) {
+		copy[i] = x[i * stride];
+	}
+	return round_whole(to, copy, depth);
 }
 
 // panel_size returns the number of int32 in a panel.
