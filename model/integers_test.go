@@ -103,8 +103,9 @@ func TestOnlyTheTrainingRowsOfAGroupUseIntegers_XLA(t *testing.T) {
 	tokens := []int32{5, 9, 17, 3, 40, 8}
 	in := shard.Batch{Rows: 1, Len: len(tokens), Tokens: tokens, Labels: tokens, Mask: slices.Repeat([]int32{1}, len(tokens))}
 
-	outputs := func(int16 bool, dropout rng.Key) []float32 {
-		s := startTask(t, m, loraOf(job.LoRA{R: 4, LoraAlpha: 8, TargetModules: []string{"all-linear"}}), task{name: tasks.DPO, int16: int16})
+	method := loraOf(job.LoRA{R: 4, LoraAlpha: 8, TargetModules: []string{"all-linear"}})
+	outputs := func(integers bool, dropout rng.Key) []float32 {
+		s := startTask(t, m, method, task{name: tasks.DPO, int16: integers})
 		check(t, KeepReference(s))
 
 		reference, err := s.ReferenceOutputs(in, dropout == rng.Key{}, nil)
