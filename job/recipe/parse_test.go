@@ -187,7 +187,7 @@ func TestParseReadsEveryKey(t *testing.T) {
 		"ia3", "feature", "init_from", "init_sha256", "temperature", "loss_type", "rpo_alpha", "max_completion_length",
 		"kl_texts", "num_generations", "simpo_gamma", "graders", "pooling", "matryoshka_dims", "beta",
 		"prompts", "default_prompt_name", "max_loss_increase", "router_aux_loss_coef", "offload_optimizer", "padding_free",
-		"packed_lengths", "fork_from", "skip_steps", "min_lr_ratio", "num_decay_steps", "decay_type",
+		"packed_lengths", "fork_from", "skip_steps", "min_lr_ratio", "num_decay_steps", "decay_type", "int16",
 	}
 	for _, key := range Keys() {
 		isRequired := !strings.Contains(key, ".") && !slices.Contains(exempt, key)

@@ -72,7 +72,6 @@ watch_points: 5
 watch_tokens: 900
 watch_limit: 0.2
 bf16: true
-int16: false
 flash_attention: true
 load_in_4bit: true
 load_in_8bit: false
