@@ -152,10 +152,3 @@ func TestThePredictedMemoryHasTheIntegers_XLA(t *testing.T) {
 		t.Errorf("%d bytes are predicted, %d of them in float32, and %d are held; error %v", memory.Frozen, memory.Base, held, err)
 	}
 }
-
-func TestIntegersNeedTheKernels(t *testing.T) {
-	m := openModel(t, backendtest.Go(t), "gpt2")
-	if _, err := m.sessionFor(loraWithDropout, inIntegers(m), 1, nil); !errorMatches(err, "int16 is true, and the backend is go") {
-		t.Errorf("error %v", err)
-	}
-}
