@@ -50,5 +50,5 @@ func Scores(call *Node) float64 {
 	if window, ok := rawgraph.Of(q.Graph()).State(windowKey{queries: q}).(int); ok {
 		hidden = length - float64(window)
 	}
-	return (length*length - hidden*hidden) / 2
+	return (length - hidden) * (length + hidden) / 2
 }
