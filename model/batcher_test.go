@@ -118,6 +118,14 @@ func TestTextsJoinAndLeaveABatch(t *testing.T) {
 	}
 }
 
+func TestTextsShareABatchOnADevice(t *testing.T) {
+	for _, name := range []string{"llama", "t5"} {
+		t.Run(name, func(t *testing.T) {
+			checkTogether(t, startSession(t, openModel(t, backendtest.FakeGPUOnGo(t, 1<<20), name), methods.Full{}), 8, 2e-5)
+		})
+	}
+}
+
 func TestATextContinuesAloneWhileTheBatchIsFull_Race(t *testing.T) {
 	checkTogether(t, sessionOfLoRA(t), 3*generateRows, 2e-5)
 }
