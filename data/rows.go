@@ -28,8 +28,8 @@ type rowSet struct {
 // rowSummary is what one pass over the rows finds.
 type rowSummary struct {
 	Outlines []rowOutline
-	Sample   []shard.Example // some of the training rows
-	Largest  shard.Example   // the one with the most tokens
+	Sample   []shard.Example  // some of the training rows
+	Largest  [2]shard.Example // the one with the most tokens, and the one with the most distinct tokens
 
 	Counts        Report              // only the counts of examples and tokens, and ModelWarnings
 	RecordLengths recipe.LengthCounts // lengths before dropping or truncation, excluding plain text
@@ -182,7 +182,7 @@ type rowCounter struct {
 	lengths []int // the training examples' lengths
 	err     error // set if a row is invalid
 
-	largestSize int // the tokens of Largest
+	largestSizes [2]int // those numbers for Largest
 }
 
 func newRowCounter(rows *rowSet, t *exampleTokenizer) *rowCounter {

@@ -26,11 +26,13 @@ func sampleSize(sequenceLen int) int {
 }
 
 // addToSample gives the newest training row the same chance as all earlier ones (reservoir sampling), whatever the job's seed is. It
-// also keeps the largest row.
+// also keeps the largest rows.
 func (c *rowCounter) addToSample(x shard.Example) {
-	if size := sizeOf(x, c.Counts.Task); size > c.largestSize {
-		c.Largest = copyOf(x)
-		c.largestSize = size
+	for i, size := range sizesOf(x, c.Counts.Task) {
+		if size > c.largestSizes[i] {
+			c.Largest[i] = copyOf(x)
+			c.largestSizes[i] = size
+		}
 	}
 
 	seen := c.Counts.Train
@@ -44,15 +46,23 @@ func (c *rowCounter) addToSample(x shard.Example) {
 	c.Sample[at] = copyOf(x)
 }
 
-// sizeOf returns the tokens of a row's texts and of its target.
-func sizeOf(x shard.Example, task tasks.Task) (tokens int) {
+// sizesOf returns the tokens of a row's texts and of its target: all of them, and those that are left if the texts share their beginnings.
+func sizesOf(x shard.Example, task tasks.Task) [2]int {
+	var texts []layout.Text
+	whole := 0
 	for _, row := range x.Rows(task) {
-		tokens += len(row.Tokens)
+		texts = append(texts, layout.Text{Tokens: row.Tokens, Labels: row.Labels})
+		whole += len(row.Tokens)
 	}
 	if task == tasks.Seq2SeqLM {
-		tokens += len(x.Labels)
+		whole += len(x.Labels)
 	}
-	return tokens
+
+	distinct := whole
+	for _, shared := range layout.SharedLengths(texts, whole) {
+		distinct -= shared
+	}
+	return [2]int{whole, distinct}
 }
 
 // copyOf returns what a sample keeps of a row.
@@ -62,8 +72,11 @@ func copyOf(x shard.Example) shard.Example {
 
 // Sample returns what the model reads of some training rows, each about as often as the job draws it.
 func (t *Tokenized) Sample(ctx context.Context, spec job.Spec) (s recipe.Sample, err error) {
-	largest := slices.MaxFunc(t.sets, func(a, b *rowSet) int { return sizeOf(a.Largest, t.info.Task) - sizeOf(b.Largest, t.info.Task) })
-	s.Largest = textsOf([]shard.Example{largest.Largest}, t.info, spec)[0]
+	for _, set := range t.sets {
+		if len(set.Sample) > 0 {
+			s.Largest = append(s.Largest, textsOf(set.Largest[:], t.info, spec)...)
+		}
+	}
 
 	rows := t.sets[0].Sample
 	s.AreDraws = !spec.IsFitted() && (t.pools != nil || spec.SamplerConfig().Balanced)

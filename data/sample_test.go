@@ -2,6 +2,7 @@ package data
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -41,10 +42,28 @@ func TestTheSampleHasEachRowAsOftenAsTheJobDrawsIt(t *testing.T) {
 				}
 			}
 
-			if share < tt.want-0.05 || share > tt.want+0.05 || !isLong(sample.Largest) {
-				t.Errorf("%.3f of the sample is long, and the largest row has %d tokens; want %v, and a long one",
-					share, len(sample.Largest[0].Tokens), tt.want)
+			if share < tt.want-0.05 || share > tt.want+0.05 || !slices.ContainsFunc(sample.Largest, isLong) {
+				t.Errorf("%.3f of the sample is long, and the largest rows are %v; want %v, and a long one", share, sample.Largest, tt.want)
 			}
 		})
+	}
+}
+
+func TestTheLargestRowsIncludeThePairThatSharesLeast(t *testing.T) {
+	const pair = `{"prompt":"%s","chosen":"%s","rejected":"%s"}` + "\n"
+	longPrompt := fmt.Sprintf(pair, strings.Repeat("p", 100), "a", "b")
+	longAnswers := fmt.Sprintf(pair, "q", strings.Repeat("a", 80), strings.Repeat("b", 80))
+	pairs := file(t, "pairs.jsonl", longPrompt+longAnswers+lines("", `{"prompt":"q%d","chosen":"a","rejected":"b"}`, 20))
+
+	j := mustMix(t, recipeFor(t, "x", ""), fmt.Sprintf("datasets=[{path: %s}]", pairs), "task_type=dpo", "val_set_size=0", "sequence_len=128")
+	sample, err := j.Sample(t.Context(), j.spec)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for limit, want := range map[int]int{0: 200, 128: 160} {
+		if !slices.ContainsFunc(sample.Largest, func(x layout.Example) bool { return layout.LoadOf(x, limit).Tokens >= want }) {
+			t.Errorf("if up to %d tokens are shared, no row of %v has %d", limit, sample.Largest, want)
+		}
 	}
 }

@@ -154,8 +154,9 @@ type Sample struct {
 	// AreDraws says that they are consecutive draws of a job that prefers some examples, and may repeat them. Otherwise they are distinct.
 	AreDraws bool
 
-	// Largest is the one of all training examples with the most tokens. Memory must suffice for it, however rare it is.
-	Largest layout.Example
+	// Largest includes the training example with the most tokens, and that with the most distinct ones. Memory must suffice for them,
+	// however rare they are.
+	Largest []layout.Example
 }
 
 // MeanSizes are the mean tokens of an example, with those of its target and of all its rows.

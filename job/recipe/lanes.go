@@ -31,7 +31,8 @@ func (r *resolver) fitLayout() layout.Plan {
 		p.Shared = longestSharedBeginning(simulate(s, p, sample), p.Shared)
 	}
 
-	lanes := slices.Concat(simulate(s, p, sample), laneOfLargest(s, p, sample))
+	lanes := simulate(s, p, sample)
+	lanes = append(lanes, laneOfLargest(s, p, sample, lanes)...)
 	p.Examples = s.MicroBatchSize
 
 	var loads []layout.Load

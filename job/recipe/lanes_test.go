@@ -67,19 +67,38 @@ func TestShortPackedLengthsTakeSeveralPasses(t *testing.T) {
 }
 
 // Several passes would hold more activations than the memory prediction counts.
-func TestTheLargestExampleTakesOnePassThoughTheSampleLacksIt(t *testing.T) {
-	answer := func(token int32) layout.Text {
-		return layout.Text{Tokens: slices.Repeat([]int32{token}, 500), Labels: make([]int32, 500)}
+func TestTheLargestExampleTakesOnePassHoweverRareItIs(t *testing.T) {
+	pair := func(prompt, answer int) (x layout.Example) {
+		for token := range int32(2) {
+			tokens := slices.Concat(make([]int32, prompt), slices.Repeat([]int32{1000 + token}, answer))
+			x = append(x, layout.Text{Tokens: tokens, Labels: make([]int32, len(tokens))})
+		}
+		return x
 	}
 
-	f := chats(576, 0, about(30))
-	f.Tokens.Sample.Largest = layout.Example{answer(1000), answer(1001)}
-	f.Tokens.Longest.Example = 500
+	longAnswers := pair(0, 500)
+	check := func(name string, sample []layout.Example, largest ...layout.Example) {
+		f := chats(576, 0, about(30))
+		f.Tokens.Sample.Examples = sample
+		f.Tokens.Sample.Largest = largest
+		f.Tokens.Longest.Example = 520
 
-	p := resolved(t, recipeOf(t, longChats), f).Layout
-	if passes := len(p.Split(f.Tokens.Sample.Largest, 1)); passes != 1 || p.Passes != 0 {
-		t.Errorf("the plan %+v takes %d passes for two texts of 500 tokens", p, passes)
+		p := resolved(t, recipeOf(t, longChats+"lanes: 8\nmicro_batch_size: 1"), f).Layout
+		if passes := len(p.Split(longAnswers, 1)); passes != 1 || p.Passes != 0 {
+			t.Errorf("%s: the plan %+v takes %d passes for two texts of 500 tokens", name, p, passes)
+		}
 	}
+
+	short := slices.Repeat([]layout.Example{pair(20, 10)}, 1000)
+	check("outside the sample", short, longAnswers)
+
+	// A simulation draws only half of this sample.
+	for at := range 8 {
+		check("in the sample", slices.Insert(slices.Clone(short), at, longAnswers), longAnswers)
+	}
+
+	longPrompt := pair(500, 20)
+	check("beside more tokens, which are shared", slices.Repeat([]layout.Example{longPrompt}, 100), longPrompt, longAnswers)
 }
 
 func TestAJobWithoutALayoutKeepsItsAttention(t *testing.T) {

@@ -31,7 +31,10 @@ func (r *resolver) sample() Sample {
 	}
 
 	all := r.facts.Tokens.Sample
-	sample := Sample{AreDraws: all.AreDraws, Largest: trained(all.Largest, 8)}
+	sample := Sample{AreDraws: all.AreDraws}
+	for _, x := range all.Largest {
+		sample.Largest = append(sample.Largest, trained(x, 8))
+	}
 	for i, x := range all.Examples {
 		if x = trained(x, 1+i%8); x != nil {
 			sample.Examples = append(sample.Examples, x)
@@ -83,16 +86,28 @@ func simulate(s job.Spec, p layout.Plan, sample Sample) (lanes [][]layout.Exampl
 	return lanes
 }
 
-// laneOfLargest returns the lane that has the largest of all examples in one step, or nothing if the sample has one as large.
-func laneOfLargest(s job.Spec, p layout.Plan, sample Sample) [][]layout.Example {
-	tokens := func(x layout.Example) int { return layout.LoadOf(x, 0).Total() }
-	if slices.ContainsFunc(sample.Examples, func(x layout.Example) bool { return tokens(x) >= tokens(sample.Largest) }) {
+// laneOfLargest returns the lane that has the largest of all examples in one step, or nothing if a simulated lane has one as large.
+func laneOfLargest(s job.Spec, p layout.Plan, sample Sample, simulated [][]layout.Example) [][]layout.Example {
+	tokens := func(x layout.Example) int { return layout.LoadOf(x, p.Shared).Total() }
+
+	var largest layout.Example
+	most := 0
+	for _, x := range sample.Largest {
+		if n := tokens(x); n > most {
+			largest = x
+			most = n
+		}
+	}
+
+	isAsLarge := func(x layout.Example) bool { return tokens(x) >= most }
+	if slices.ContainsFunc(slices.Concat(simulated...), isAsLarge) {
 		return nil
 	}
 
 	perStep := lanesPerStep(s, sample)
-	others := sample.Examples[:min(len(sample.Examples), perStep*s.MicroBatchSize-1)]
-	return balanced(p, append([]layout.Example{sample.Largest}, others...), perStep)[:1]
+	others := slices.DeleteFunc(slices.Clone(sample.Examples), isAsLarge)
+	others = others[:min(len(others), perStep*s.MicroBatchSize-1)]
+	return balanced(p, append([]layout.Example{largest}, others...), perStep)[:1]
 }
 
 // balanced returns the examples of each lane of a step, from the lane with the most tokens to that with the fewest.
