@@ -177,6 +177,7 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ memory
 
 	if j.FlashFailure != "" {
 		env.Note(j.FlashFailure)
+		choice.FlashKernels = 0
 	}
 	choice.FlashFailure = "" // The nodes need not repeat it.
 

@@ -70,6 +70,7 @@ func TestFlashAttentionFollowsTheDevicesTest(t *testing.T) {
 	passed := backend.Choice{Kind: backend.CUDA, FlashKernels: flash.Usual}
 	failed := backend.Choice{Kind: backend.CUDA, FlashFailure: "other bits"}
 	noWindow := backend.Choice{Kind: backend.CUDA, FlashKernels: flash.Plain, FlashFailure: "other bits"}
+	onlyWindow := backend.Choice{Kind: backend.CUDA, FlashKernels: flash.Windowed, FlashFailure: "other bits"}
 	hopper := backend.Choice{Kind: backend.CUDA, Device: "NVIDIA H100", FlashKernels: flash.All}
 
 	with := &job.DeviceSettings{BF16: true, FlashAttention: true}
@@ -88,6 +89,7 @@ func TestFlashAttentionFollowsTheDevicesTest(t *testing.T) {
 		"it fails":                   {on: failed, warns: true},
 		"another kernel fails":       {on: noWindow, want: true},
 		"its window fails":           {on: noWindow, config: slidingLlama, warns: true},
+		"only its window passes":     {on: onlyWindow, config: slidingLlama, warns: true},
 		"wide heads":                 {on: passed, config: headsOf("256")},
 		"wide heads on Hopper":       {on: hopper, config: headsOf("256"), want: true},
 		"heads in between":           {on: hopper, config: headsOf("192")},

@@ -268,7 +268,8 @@ func (f *Facts) declare(m *Model, settings Settings, fn func(*Session) error) er
 	f.NewPooler = m.missingPooler(o.decls) != nil
 	f.FlashObstacle = o.params.FlashObstacle()
 	for _, call := range o.params.FlashCalls() {
-		f.FlashKernels |= flash.KernelFor(call.Width, call.Window)
+		// Texts that are no longer than the window get the kernel without one.
+		f.FlashKernels |= flash.KernelFor(call.Width, call.Window) | flash.KernelFor(call.Width, 0)
 	}
 
 	s := m.newSession(method, task, o)
