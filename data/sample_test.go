@@ -55,7 +55,8 @@ func TestTheLargestRowsIncludeThePairThatSharesLeast(t *testing.T) {
 	longAnswers := fmt.Sprintf(pair, "q", strings.Repeat("a", 80), strings.Repeat("b", 80))
 	pairs := file(t, "pairs.jsonl", longPrompt+longAnswers+lines("", `{"prompt":"q%d","chosen":"a","rejected":"b"}`, 20))
 
-	j := mustMix(t, recipeFor(t, "x", ""), fmt.Sprintf("datasets=[{path: %s}]", pairs), "task_type=dpo", "val_set_size=0", "sequence_len=128")
+	datasets := fmt.Sprintf("datasets=[{path: %s}]", pairs)
+	j := mustMix(t, recipeFor(t, "x", ""), datasets, "task_type=dpo", "val_set_size=0", "sequence_len=128")
 	sample, err := j.Sample(t.Context(), j.spec)
 	if err != nil {
 		t.Fatal(err)
