@@ -86,7 +86,10 @@ func Adapter(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum strin
 	if sum, err = write(dir, a, tensors); err != nil {
 		return "", fmt.Errorf("export adapter: %w", err)
 	}
-	return hashWithHead(dir, sum)
+	if sentence.HasClassifier(dir) {
+		return WeightsSHA256(dir)
+	}
+	return sum, nil
 }
 
 // NewAdapterInfo describes a job's adapter. base is the job's base_model, and baseDir is that model's current directory.

@@ -3,8 +3,6 @@ package export
 import (
 	"bytes"
 	"cmp"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -69,7 +67,7 @@ func writeFullModel(dir, baseDir string, settings Settings, tensors []safetensor
 		copy(dst, data[t.Name])
 		return nil
 	}
-	write := func(tmp string) (string, error) { return writeModel(tmp, infos, maxSize, fill) }
+	write := func(tmp string) error { return writeModel(tmp, infos, maxSize, fill) }
 
 	u := update{tensors: infos, value: fill, baseDir: baseDir, baseBits: settings.BaseBits, fromZero: settings.ReinitWeights}
 	out.Precision = choosePrecision(u, storedTypes(infos), true)
@@ -80,14 +78,14 @@ func writeFullModel(dir, baseDir string, settings Settings, tensors []safetensor
 // publishModel creates a model directory. It calls write for the weights, and adds the configuration and the base
 // model's other files. finish, if not nil, may then add more.
 func publishModel(
-	dir, baseDir string, config []byte, settings Settings, write func(tmp string) (sum string, err error), finish func(tmp string) error,
+	dir, baseDir string, config []byte, settings Settings, write, finish func(tmp string) error,
 ) (sum string, err error) {
 	if sameDir(dir, baseDir) {
 		return "", fmt.Errorf("%s is the base model's directory; name another one for the export", dir)
 	}
 
 	err = exportdir.Write(dir, exportdir.Model, func(tmp string) error {
-		if sum, err = write(tmp); err != nil {
+		if err := write(tmp); err != nil {
 			return err
 		}
 		if err := os.WriteFile(filepath.Join(tmp, configFile), config, 0o644); err != nil {
@@ -128,17 +126,14 @@ func publishModel(
 		return "", err
 	}
 
-	return hashWithHead(dir, sum)
+	return newWeightsSHA256(dir)
 }
 
 // writeModel writes the weights of a model to one file, or to several of at most maxSize bytes with an index. value
-// fills dst with a tensor's values. writeModel returns the SHA-256 of the weights files in hex.
-func writeModel(
-	dir string, infos []safetensors.Info, maxSize int64, value func(t safetensors.Info, dst []float32) error,
-) (sum string, err error) {
+// fills dst with a tensor's values.
+func writeModel(dir string, infos []safetensors.Info, maxSize int64, value func(t safetensors.Info, dst []float32) error) error {
 	shards, total := splitShards(infos, maxSize)
 	fileOf := map[string]string{}
-	h := sha256.New()
 
 	for i, shard := range shards {
 		name := safetensors.SingleFile
@@ -146,9 +141,9 @@ func writeModel(
 			name = shardFile(i, len(shards))
 		}
 
-		err := writeFile(filepath.Join(dir, name), h, func(w io.Writer) error { return safetensors.WriteEach(w, shard, value) })
+		err := writeFile(filepath.Join(dir, name), func(w io.Writer) error { return safetensors.WriteEach(w, shard, value) })
 		if err != nil {
-			return "", err
+			return err
 		}
 
 		for _, t := range shard {
@@ -159,9 +154,9 @@ func writeModel(
 	}
 
 	if len(shards) > 1 {
-		err = writeIndex(dir, fileOf, total)
+		return writeIndex(dir, fileOf, total)
 	}
-	return hex.EncodeToString(h.Sum(nil)), err
+	return nil
 }
 
 // shardFile returns Hugging Face's name for the i-th of n weights files.

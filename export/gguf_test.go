@@ -87,7 +87,7 @@ func TestExportsKeepNamedChatTemplates(t *testing.T) {
 
 	for _, tt := range []struct{ learned, want string }{{"", "T"}, {"chatml", ""}} { // The second export replaces the first.
 		settings := Settings{Input: job.InputFormat{Formatting: job.Formatting{ChatTemplate: tt.learned}}}
-		noWeights := func(string) (string, error) { return "", nil }
+		noWeights := func(dir string) error { return os.WriteFile(filepath.Join(dir, "model.safetensors"), nil, 0o644) }
 		_, err := publishModel(out, base, []byte(`{"exported_by": "carillon"}`), settings, noWeights, nil)
 		if text, _ := os.ReadFile(filepath.Join(out, named)); err != nil || string(text) != tt.want {
 			t.Errorf("chat_template %q: %q, %v; want %q", tt.learned, text, err, tt.want)

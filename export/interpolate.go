@@ -139,7 +139,7 @@ func ScaleModel(dir, baseDir, resultDir string, scale float64, o MergeOptions) (
 	}
 
 	out.Unscaled = s.unscaledIn(dir)
-	out.SHA256, err = hashWithHead(dir, out.SHA256)
+	out.SHA256, err = newWeightsSHA256(dir)
 	return out, err
 }
 
@@ -214,8 +214,7 @@ func (s *scaler) writeBetween(dir, baseDir, resultDir string, u update, o MergeO
 		}
 	}
 
-	out.SHA256, err = writeModel(dir, infos, shardSize, u.value)
-	return out, err
+	return out, writeModel(dir, infos, shardSize, u.value)
 }
 
 // counterpart returns the base model's name for a fine-tuned tensor, or "" for a new head or pooler.

@@ -149,12 +149,11 @@ func mergeWeights(dir, baseDir string, settings Settings, trained []safetensors.
 		return out, err
 	}
 
-	write := func(tmp string) (string, error) {
-		sum, err := writeModel(tmp, infos, maxSize, m.value)
-		if err != nil {
-			return "", err
+	write := func(tmp string) error {
+		if err := writeModel(tmp, infos, maxSize, m.value); err != nil {
+			return err
 		}
-		return sum, m.checkUsed()
+		return m.checkUsed()
 	}
 	out.SHA256, err = publishModel(dir, baseDir, config, settings, write, finish)
 	return out, err

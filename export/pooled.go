@@ -80,12 +80,3 @@ func ReadPooledClassifier(dir string) (Settings, error) {
 	modules, err := sentence.Read(dir)
 	return Settings{TaskType: m.Task, Labels: m.Labels, Pooling: modules.Pooling, Input: m.InputFormat, head: head}, err
 }
-
-// hashWithHead returns the hash that identifies the export in dir, including a pooled head if there is one. sum is the
-// hash of the other weights.
-func hashWithHead(dir, sum string) (string, error) {
-	if !sentence.HasClassifier(dir) {
-		return sum, nil
-	}
-	return WeightsSHA256(dir)
-}

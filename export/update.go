@@ -2,9 +2,12 @@ package export
 
 import (
 	"errors"
+	"runtime"
 	"runtime/debug"
 	"slices"
+	"sync"
 
+	"carillon/internal/parallel"
 	"carillon/internal/safetensors"
 )
 
@@ -36,8 +39,6 @@ func (u update) lostIn(types []weightType) (lost []float64, err error) {
 
 	tallies := make([]tally, len(types))
 	var trained []float32
-	before := make([]float32, chunkSize)
-	rounded := make([]float32, chunkSize)
 
 	for _, t := range u.tensors {
 		readBefore, err := base.reader(t)
@@ -53,20 +54,9 @@ func (u update) lostIn(types []weightType) (lost []float64, err error) {
 			return nil, err
 		}
 
-		sums := make([]roundingSums, len(types))
-		for at := 0; at < len(trained); at += chunkSize {
-			after := trained[at:min(at+chunkSize, len(trained))]
-			if err := readBefore(at, before[:len(after)]); err != nil {
-				return nil, err
-			}
-
-			for i, w := range types {
-				if w.round != nil {
-					copy(rounded, after)
-					w.round(t, rounded[:len(after)])
-					sums[i].add(before, after, rounded)
-				}
-			}
+		sums, err := roundingOf(t, trained, readBefore, types)
+		if err != nil {
+			return nil, err
 		}
 
 		for i := range tallies {
@@ -80,6 +70,47 @@ func (u update) lostIn(types []weightType) (lost []float64, err error) {
 	return lost, nil
 }
 
+// chunkBuffers holds memory for a chunk's starting values and for its rounded ones.
+var chunkBuffers = sync.Pool{New: func() any { return new([2][chunkSize]float32) }}
+
+// roundingOf returns a tensor's sums for each type. It uses all cores, but adds the sums of the chunks in order.
+func roundingOf(
+	t safetensors.Info, trained []float32, readBefore func(at int, dst []float32) error, types []weightType,
+) ([]roundingSums, error) {
+	ofChunks := make([][]roundingSums, (len(trained)+chunkSize-1)/chunkSize)
+
+	err := parallel.Each(len(ofChunks), runtime.GOMAXPROCS(0), func(chunk int) error {
+		buffers := chunkBuffers.Get().(*[2][chunkSize]float32)
+		defer chunkBuffers.Put(buffers)
+
+		at := chunk * chunkSize
+		after := trained[at:min(at+chunkSize, len(trained))]
+		before := buffers[0][:len(after)]
+		rounded := buffers[1][:len(after)]
+		if err := readBefore(at, before); err != nil {
+			return err
+		}
+
+		ofChunks[chunk] = make([]roundingSums, len(types))
+		for i, w := range types {
+			if w.round != nil {
+				copy(rounded, after)
+				w.round(t, rounded)
+				ofChunks[chunk][i] = compareRounding(before, after, rounded)
+			}
+		}
+		return nil
+	})
+
+	sums := make([]roundingSums, len(types))
+	for _, ofChunk := range ofChunks {
+		for i, s := range ofChunk {
+			sums[i].add(s)
+		}
+	}
+	return sums, err
+}
+
 // roundingSums compares an update d = after - before with its rounding error e = rounded - after.
 type roundingSums struct {
 	update  float64 // d·d
@@ -88,8 +119,8 @@ type roundingSums struct {
 	changed int     // the number of elements of d that are not 0
 }
 
-// add adds the elements of after. The explicit conversions prevent fused multiply-adds, so that all machines choose alike.
-func (s *roundingSums) add(before, after, rounded []float32) {
+// compareRounding returns the sums of some elements. The explicit conversions prevent fused multiply-adds, so that all machines choose alike.
+func compareRounding(before, after, rounded []float32) (s roundingSums) {
 	for i, x := range after {
 		d := float64(x) - float64(before[i])
 		e := float64(rounded[i]) - float64(x)
@@ -101,6 +132,14 @@ func (s *roundingSums) add(before, after, rounded []float32) {
 			s.changed++
 		}
 	}
+	return s
+}
+
+func (s *roundingSums) add(other roundingSums) {
+	s.update += other.update
+	s.noise += other.noise
+	s.undone += other.undone
+	s.changed += other.changed
 }
 
 // lost returns the share of the gain that rounding loses, in the worse of two simple cases. Early in training, the loss falls in
@@ -125,10 +164,7 @@ type tally struct {
 }
 
 func (t *tally) add(s roundingSums) {
-	t.whole.update += s.update
-	t.whole.noise += s.noise
-	t.whole.undone += s.undone
-	t.whole.changed += s.changed
+	t.whole.add(s)
 	t.weighted += float64(s.lost() * float64(s.changed))
 }
 

@@ -6,13 +6,13 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"hash"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 
+	"carillon/internal/exportdir"
 	"carillon/internal/safetensors"
 	"carillon/methods"
 	"carillon/model/sentence"
@@ -31,18 +31,18 @@ func writeWeights(path string, tensors []safetensors.Tensor) (sum string, err er
 	}
 
 	h := sha256.New()
-	err = writeFile(path, h, func(w io.Writer) error { return safetensors.Write(w, safetensors.F32, tensors) })
+	err = writeFile(path, func(w io.Writer) error { return safetensors.Write(io.MultiWriter(w, h), safetensors.F32, tensors) })
 	return hex.EncodeToString(h.Sum(nil)), err
 }
 
-// writeFile writes a weights file, and adds its bytes to the hash h.
-func writeFile(path string, h hash.Hash, write func(io.Writer) error) error {
+// writeFile writes a weights file.
+func writeFile(path string, write func(io.Writer) error) error {
 	f, err := os.Create(path)
 	if err != nil {
 		return err
 	}
 
-	w := bufio.NewWriter(io.MultiWriter(f, h))
+	w := bufio.NewWriter(f)
 	err = write(w)
 	if err == nil {
 		err = w.Flush()
@@ -87,6 +87,20 @@ func WeightsSHA256(dir string) (string, error) {
 		}
 	}
 	return hex.EncodeToString(h.Sum(nil)), nil
+}
+
+// newWeightsSHA256 is WeightsSHA256 for an export that has just been written. Its record has the hash of a single file already.
+func newWeightsSHA256(dir string) (string, error) {
+	files, err := WeightsFiles(dir)
+	if err != nil {
+		return "", err
+	}
+	if len(files) != 1 {
+		return WeightsSHA256(dir)
+	}
+
+	sums, err := exportdir.HashExport(dir)
+	return sums[filepath.Base(files[0])], err
 }
 
 // copyFileTo writes a file's bytes to w.

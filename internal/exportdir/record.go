@@ -10,12 +10,14 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 
 	"carillon/internal/bounded"
 	"carillon/internal/durable"
 	"carillon/internal/filesystem"
 	"carillon/internal/hub"
+	"carillon/internal/parallel"
 )
 
 // RecordVersion is the version of the format of verify.json.
@@ -79,7 +81,7 @@ func readRecord(dir string) (r record, _ error) {
 // HashFiles returns the SHA-256 of each file below dir, by its path. It skips verify.json itself, and hidden
 // directories such as .git.
 func HashFiles(dir string) (map[string]string, error) {
-	sums := map[string]string{}
+	var names []string
 	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -94,20 +96,34 @@ func HashFiles(dir string) (map[string]string, error) {
 			return nil
 		}
 
-		// Only regular files are read, because reading a pipe would never end.
-		path := filepath.Join(dir, name)
-		info, err := os.Stat(path)
-		isRegular := err == nil && info.Mode().IsRegular()
-		if !isRegular {
-			sums[name] = "no regular file"
-			return nil
-		}
+		names = append(names, name)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
 
-		sum, err := filesystem.HashFile(path, sha256.New())
-		sums[name] = sum
+	hashes := make([]string, len(names))
+	err = parallel.Each(len(names), runtime.GOMAXPROCS(0), func(i int) (err error) {
+		hashes[i], err = hashRegularFile(filepath.Join(dir, names[i]))
 		return err
 	})
+
+	sums := map[string]string{}
+	for i, name := range names {
+		sums[name] = hashes[i]
+	}
 	return sums, err
+}
+
+// hashRegularFile reads only a regular file, because reading a pipe would never end.
+func hashRegularFile(path string) (string, error) {
+	info, err := os.Stat(path)
+	isRegular := err == nil && info.Mode().IsRegular()
+	if !isRegular {
+		return "no regular file", nil
+	}
+	return filesystem.HashFile(path, sha256.New())
 }
 
 var (

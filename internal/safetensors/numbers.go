@@ -114,33 +114,39 @@ func toBFloat16(f float32) uint16 {
 	return uint16((b + 0x7fff + lowestKeptBit) >> 16)
 }
 
+// overflowsFrom has the bits of the smallest float32 that rounds to infinity in each type.
+var overflowsFrom = map[DType]uint32{F32: 0x7f800000, BF16: 0x7f7f8000, F16: 0x477ff000}
+
 // checkFloats returns an error for the first value that type t cannot hold.
 func checkFloats(t DType, values []float32) error {
+	// Without their signs, floats have the order of their bits, and NaNs come last.
+	limit := overflowsFrom[t]
 	for i, f := range values {
-		if math.IsNaN(float64(f)) || math.IsInf(float64(f), 0) {
-			return fmt.Errorf("element %d is %v: only finite numbers are written", i, f)
+		if math.Float32bits(f)&0x7fffffff < limit {
+			continue
 		}
 
-		// Without the sign bit, infinity is 0x7c00 in F16, and 0x7f80 in BF16.
-		overflows := (t == F16 && ToFloat16(f)&0x7fff == 0x7c00) || (t == BF16 && toBFloat16(f)&0x7fff == 0x7f80)
-		if overflows {
-			return fmt.Errorf("element %d is %v, more than %s holds; save it as another type", i, f, t)
+		if f-f != 0 {
+			return fmt.Errorf("element %d is %v: only finite numbers are written", i, f)
 		}
+		return fmt.Errorf("element %d is %v, more than %s holds; save it as another type", i, f, t)
 	}
 	return nil
 }
 
-// appendFloats appends values as type t.
-func appendFloats(dst []byte, t DType, values []float32) []byte {
-	for _, f := range values {
-		switch t {
-		case F16:
-			dst = binary.LittleEndian.AppendUint16(dst, ToFloat16(f))
-		case BF16:
-			dst = binary.LittleEndian.AppendUint16(dst, toBFloat16(f))
-		default:
-			dst = binary.LittleEndian.AppendUint32(dst, math.Float32bits(f))
+// encodeFloats returns the bytes of values in type t. They are in buffer, which must be large enough, or in values itself.
+func encodeFloats(buffer []byte, t DType, values []float32) []byte {
+	switch t {
+	case F16:
+		for i, f := range values {
+			binary.LittleEndian.PutUint16(buffer[2*i:], ToFloat16(f))
 		}
+	case BF16:
+		for i, f := range values {
+			binary.LittleEndian.PutUint16(buffer[2*i:], toBFloat16(f))
+		}
+	default:
+		return floatbytes.Of(values)
 	}
-	return dst
+	return buffer[:2*len(values)]
 }

@@ -8,7 +8,7 @@ import (
 func TestAPartOfATensorHasTheValuesOfTheWhole(t *testing.T) {
 	values := []float32{1, 2, 3, 4, 5, 6}
 	stored := func(dtype DType, x []float32) Info {
-		return Info{DType: dtype, Shape: []int{len(x)}, data: appendFloats(nil, dtype, x)}
+		return Info{DType: dtype, Shape: []int{len(x)}, data: encodeFloats(make([]byte, 2*len(x)), dtype, x)}
 	}
 	fused := Info{Shape: []int{3, 2}, parts: []Info{stored(F16, values[:2]), stored(F16, values[2:4]), stored(F16, values[4:])}}
 

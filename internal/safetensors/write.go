@@ -124,9 +124,9 @@ func WriteRaw(w io.Writer, infos []Info, write func(Info) error) error {
 // any size.
 func writeFloats(w io.Writer, t DType, data []float32) error {
 	const chunkSize = 64 << 10
-	buf := make([]byte, 0, min(len(data), chunkSize)*int(sizes[t]))
+	buffer := make([]byte, 2*min(len(data), chunkSize))
 	for chunk := range slices.Chunk(data, chunkSize) {
-		if _, err := w.Write(appendFloats(buf, t, chunk)); err != nil {
+		if _, err := w.Write(encodeFloats(buffer, t, chunk)); err != nil {
 			return err
 		}
 	}
