@@ -2,6 +2,7 @@ package allreduce
 
 import (
 	"context"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 )
@@ -59,6 +60,9 @@ func (s segment) Exchange(ctx context.Context, hop Hop, out [][]byte, from []int
 	return s.Mesh.Exchange(ctx, hop, out, from, limit)
 }
 
+// messageBuffers keeps a channel's buffers from one all-reduce to the next. New ones would have to be cleared and paged in.
+var messageBuffers = sync.Pool{New: func() any { return new([][]byte) }}
+
 // eachSegment splits a vector into segments with equally many nonzero blocks, and calls sum for each segment. The
 // channels run concurrently, and each handles its segments in order. The first error cancels the other calls.
 func eachSegment(ctx context.Context, m Mesh, exps []byte, sum func(context.Context, segment) error) error {
@@ -67,7 +71,12 @@ func eachSegment(ctx context.Context, m Mesh, exps []byte, sum func(context.Cont
 	channels, ctx := errgroup.WithContext(ctx)
 	for channel := range min(Channels, segments.count()) {
 		channels.Go(func() error {
-			messages := make([][]byte, m.Size())
+			buffers := messageBuffers.Get().(*[][]byte)
+			defer messageBuffers.Put(buffers)
+			for len(*buffers) < m.Size() {
+				*buffers = append(*buffers, nil)
+			}
+
 			for n := channel; n < segments.count(); n += Channels {
 				from, to := segments.Range(n)
 				err := sum(ctx, segment{
@@ -75,7 +84,7 @@ func eachSegment(ctx context.Context, m Mesh, exps []byte, sum func(context.Cont
 					number:   uint32(n),
 					from:     from,
 					to:       to,
-					messages: messages,
+					messages: *buffers,
 				})
 				if err != nil {
 					return err

@@ -21,12 +21,10 @@ type channel struct {
 
 	exchanging sync.Mutex // held during exchange
 	conns      []*link    // connections by rank, with nil for this node; set by connect
-	buf        []byte     // the frame that exchange is sending
-	cursor     []int      // number of frames of the current message that were sent, by rank
+	writers    []writer   // by rank
 	wake       chan struct{}
 
-	sending atomic.Pointer[link] // the link that is being written to, or nil
-	ended   atomic.Bool          // whether c.failed is set; readable without mu
+	ended atomic.Bool // whether c.failed is set; readable without mu
 
 	mu      sync.Mutex // guards the fields below
 	op      op
@@ -41,12 +39,12 @@ type channel struct {
 func newChannel(m *Mesh, index int, firstLinks []*link) *channel {
 	n := m.Size()
 	c := &channel{
-		mesh:   m,
-		index:  index,
-		out:    make([]sendState, n),
-		in:     make([]receiveState, n),
-		cursor: make([]int, n),
-		wake:   make(chan struct{}, 1),
+		mesh:    m,
+		index:   index,
+		out:     make([]sendState, n),
+		in:      make([]receiveState, n),
+		writers: make([]writer, n),
+		wake:    make(chan struct{}, 1),
 	}
 
 	for r, conn := range firstLinks {
@@ -207,7 +205,10 @@ func (c *channel) start(hop allreduce.Hop, out [][]byte, from []int, limit int) 
 		}
 	}
 
-	clear(c.cursor)
+	for r := range c.writers {
+		c.writers[r].cursor = 0
+	}
+
 	c.pending = &pendingExchange{hop: hop, limit: limit, ranks: make([]message, len(c.mesh.peers))}
 	for _, r := range from {
 		if r != c.mesh.rank {
@@ -230,11 +231,10 @@ func (c *channel) timeoutError(ctx context.Context, out [][]byte) error {
 
 	var errs []error
 	for r, p := range c.mesh.peers {
-		unsent := r != c.mesh.rank && out[r] != nil && c.cursor[r] < pieceCount(len(out[r]))
 		switch {
 		case c.pending.ranks[r].missing:
 			errs = append(errs, &allreduce.PeerError{Rank: r, ID: p.ID, Err: fmt.Errorf("its message did not arrive: %w", cause)})
-		case unsent:
+		case c.isUnsent(r, out):
 			errs = append(errs, &allreduce.PeerError{Rank: r, ID: p.ID, Err: fmt.Errorf("it did not read our message: %w", cause)})
 		}
 	}

@@ -217,7 +217,9 @@ func (l *Links) setMesh(m *Mesh) error {
 
 	l.mesh = m
 	for _, f := range l.takeEarly(m.number) {
-		l.deliver(f)
+		if l.route(f) != nil {
+			m.deliver(f)
+		}
 	}
 	return nil
 }

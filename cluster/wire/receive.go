@@ -21,19 +21,27 @@ func (l *Links) receive(from job.NodeID, msg []byte) {
 	}
 	f.from = from
 
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	if isDamaged {
 		l.handleDamaged(f, err)
 		return
 	}
-	l.deliver(f)
+
+	// The frame's data is copied without l.mu, so that the channels do not wait for each other.
+	l.mu.Lock()
+	m := l.route(f)
+	l.mu.Unlock()
+	if m != nil {
+		m.deliver(f)
+	}
 }
 
 // handleDamaged handles a frame with a wrong CRC. If its trailer still matches the current roster and the sender's
 // rank, the mesh fails at once, and blames that rank. Otherwise the loss is noticed only when the sender's next frame
-// shows a gap in the sequence numbers. l.mu is held.
+// shows a gap in the sequence numbers.
 func (l *Links) handleDamaged(f frame, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
 	l.dropped.Add(1)
 	l.auth.refusals.add("damaged frames", f.from)
 	if m := l.mesh; m != nil && m.number == f.roster && m.sourceMatches(f) {
@@ -41,8 +49,8 @@ func (l *Links) handleDamaged(f frame, err error) {
 	}
 }
 
-// deliver passes a frame to the current mesh, buffers it for a future roster, or drops it. l.mu is held.
-func (l *Links) deliver(f frame) {
+// route returns the current mesh if a frame is for it. Otherwise it buffers the frame for a future roster, or drops it. l.mu is held.
+func (l *Links) route(f frame) *Mesh {
 	isStale := l.mesh != nil && f.roster.Less(l.mesh.number)
 	switch {
 	case f.job != l.jobHash || isStale:
@@ -52,11 +60,18 @@ func (l *Links) deliver(f frame) {
 	case !l.mesh.sourceMatches(f):
 		l.refuse(f)
 	default:
-		l.mesh.frames[f.source].Add(1)
-		accepted := l.mesh.channels[f.hop.Channel()].accept(f)
-		if !accepted {
-			l.dropped.Add(1)
-		}
+		return l.mesh
+	}
+	return nil
+}
+
+// deliver passes a frame to its channel.
+func (m *Mesh) deliver(f frame) {
+	m.frames[f.source].Add(1)
+
+	accepted := m.channels[f.hop.Channel()].accept(f)
+	if !accepted {
+		m.links.dropped.Add(1)
 	}
 }
 

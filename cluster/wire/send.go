@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"carillon/allreduce"
+	"carillon/internal/parallel"
 )
 
 const (
@@ -98,36 +101,52 @@ func (s *sendState) handleAck(total uint64) error {
 	return nil
 }
 
-// push sends the message out[r] to each rank r, continuing where the last call stopped. It sends one frame to each
-// rank in turn, until each message is sent or its flow-control window is full. It reports whether all are sent.
+// writer is the state of a channel's writes to one rank. Only one goroutine at a time uses it, except for link.
+type writer struct {
+	cursor int                  // number of frames of the current message that were sent
+	frame  []byte               // the frame that is being sent
+	link   atomic.Pointer[link] // the link during a write, and otherwise nil
+}
+
+// push sends the message out[r] to each rank r, continuing where the last call stopped, until each message is sent or its
+// flow-control window is full. It reports whether all are sent.
+//
+// Long messages are written concurrently, because TLS and the write take a quarter of an all-reduce's time on the processor.
 func (c *channel) push(ctx context.Context, hop allreduce.Hop, out [][]byte) (allSent bool, err error) {
-	for {
-		madeProgress := false
-		isWindowFull := false
+	var ranks []int
+	goroutines := 0
 
-		for i := 1; i < len(out); i++ {
-			r := (c.mesh.rank + i) % len(out) // Each rank starts with a different receiver.
-			if out[r] == nil || c.cursor[r] == pieceCount(len(out[r])) {
-				continue
+	for i := 1; i < len(out); i++ {
+		r := (c.mesh.rank + i) % len(out) // Each rank starts with a different receiver.
+		if c.isUnsent(r, out) {
+			ranks = append(ranks, r)
+			if len(out[r]) > frameData {
+				goroutines++
 			}
-
-			t, ok := c.reserve(r, hop, out[r])
-			if !ok {
-				isWindowFull = true
-				continue
-			}
-			if err := c.send(ctx, r, t, pieceAt(out[r], c.cursor[r])); err != nil {
-				return false, err
-			}
-			c.cursor[r]++
-			madeProgress = true
-		}
-
-		// After a round without progress, each message is either sent or held up by its window.
-		if !madeProgress {
-			return !isWindowFull, nil
 		}
 	}
+
+	err = parallel.Each(len(ranks), max(1, goroutines), func(i int) error { return c.pushTo(ctx, ranks[i], hop, out) })
+	return !slices.ContainsFunc(ranks, func(r int) bool { return c.isUnsent(r, out) }), err
+}
+
+// pushTo sends frames to rank r, until its message is sent or its window is full.
+func (c *channel) pushTo(ctx context.Context, r int, hop allreduce.Hop, out [][]byte) error {
+	for w := &c.writers[r]; c.isUnsent(r, out); w.cursor++ {
+		t, ok := c.reserve(r, hop, out[r])
+		if !ok {
+			return nil
+		}
+		if err := c.send(ctx, r, t, pieceAt(out[r], w.cursor)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// isUnsent reports whether a part of the message out[r] has still to be sent.
+func (c *channel) isUnsent(r int, out [][]byte) bool {
+	return r != c.mesh.rank && out[r] != nil && c.writers[r].cursor < pieceCount(len(out[r]))
 }
 
 // reserve makes room in rank r's flow-control window for the next frame of message, and returns the metadata that
@@ -137,12 +156,12 @@ func (c *channel) reserve(r int, hop allreduce.Hop, message []byte) (trailer, bo
 	defer c.mu.Unlock()
 
 	s := &c.out[r]
-	if !s.reserve(len(pieceAt(message, c.cursor[r]))) {
+	if !s.reserve(len(pieceAt(message, c.writers[r].cursor))) {
 		return trailer{}, false
 	}
 
 	t := c.trailer(hop)
-	t.piece = uint32(c.cursor[r])
+	t.piece = uint32(c.writers[r].cursor)
 	t.pieces = uint32(pieceCount(len(message)))
 	t.sequence = s.sequence
 	s.sequence++
@@ -163,9 +182,10 @@ func (c *channel) trailer(hop allreduce.Hop) trailer {
 
 // send writes a frame to rank r's connection. A blocked write is aborted when ctx ends or the mesh fails.
 func (c *channel) send(ctx context.Context, r int, t trailer, data []byte) error {
-	c.buf = t.appendTo(append(c.buf[:0], data...))
-	c.sending.Store(c.conns[r])
-	defer c.sending.Store(nil)
+	w := &c.writers[r]
+	w.frame = t.appendTo(append(w.frame[:0], data...))
+	w.link.Store(c.conns[r])
+	defer w.link.Store(nil)
 
 	if c.ended.Load() {
 		return c.reason()
@@ -174,20 +194,22 @@ func (c *channel) send(ctx context.Context, r int, t trailer, data []byte) error
 		return context.Cause(ctx)
 	}
 
-	if err := c.conns[r].nc.Publish(c.conns[r].frames, c.buf); err != nil {
+	if err := c.conns[r].nc.Publish(c.conns[r].frames, w.frame); err != nil {
 		return &allreduce.PeerError{Rank: r, ID: c.mesh.ID(r), Err: withCause(ctx, fmt.Errorf("send: %w", err))}
 	}
-	c.mesh.bytes.Add(uint64(len(c.buf)))
+	c.mesh.bytes.Add(uint64(len(w.frame)))
 	return nil
 }
 
 var errAbortedWrite = errors.New("aborted during a write")
 
-// unblock interrupts a write that is in progress, by aborting its connection. The connection could not be reused
+// unblock interrupts the writes that are in progress, by aborting their connections. Such a connection could not be reused
 // anyway, because part of a frame may have been written. The next roster reconnects if the peer is still alive.
 func (c *channel) unblock() {
-	if conn := c.sending.Load(); conn != nil {
-		conn.abort(errAbortedWrite)
+	for r := range c.writers {
+		if conn := c.writers[r].link.Load(); conn != nil {
+			conn.abort(errAbortedWrite)
+		}
 	}
 }
 
