@@ -6,7 +6,7 @@
 // A gradient is a flat []float32, split into blocks of 256 values. First the nodes agree on
 // one exponent for each block, the largest in any lane of any node (MaxExponents, Agree).
 // Then each lane is quantized to integers on that shared scale (SumLanes). Sums of integers
-// do not depend on the order. With the 8-bit codec q8, the finished sum is rounded to 8 bits
+// do not depend on the order. With the codecs q8, q10 and q12, the finished sum is rounded to that many bits
 // again (Requantize). Finally, it is converted to float32 (Dequantize).
 //
 // A block whose exponent is 0 is absent: it is all zeros, and is not sent. All other blocks

@@ -200,9 +200,9 @@ func packedBlockSize(msg []byte, n int) (int, error) {
 	return size, nil
 }
 
-// sizeHint estimates the packed size of piece r in bytes. It assumes ten bits per value, which is typical for the
-// sum of eight lanes in q8.
-func (p pieces) sizeHint(r int) int { return p.presentBlocks[r] * (2 + Block*10/8) }
+// sizeHint estimates the packed size of piece r in bytes. It assumes twelve bits per value, which is typical for the
+// sum of eight lanes in q10.
+func (p pieces) sizeHint(r int) int { return p.presentBlocks[r] * (2 + Block*12/8) }
 
 // maxPartial returns the size of the longest message that packPartial makes of piece r. It is
 // 0 if the piece has only absent (all-zero) blocks, because such a piece is never sent.

@@ -19,6 +19,8 @@ type Codec string
 // These codecs are the values of a recipe's `compression` key.
 const (
 	Q8  Codec = "q8"  // 8 bits, stochastic rounding; the sum of the lanes is rounded to 8 bits again
+	Q10 Codec = "q10" // the same with 10 bits
+	Q12 Codec = "q12" // the same with 12 bits
 	Q16 Codec = "q16" // 16 bits, rounded to nearest
 	Q32 Codec = "q32" // 31 - ceil(log2 lanes) bits, so that the sum fits an int32; rounded to nearest
 )
@@ -45,12 +47,16 @@ func NewQuantizer(c Codec, lanes int) (Quantizer, error) {
 	switch c {
 	case Q8:
 		return Quantizer{codec: c, bits: 8, carry: carry}, nil
+	case Q10:
+		return Quantizer{codec: c, bits: 10, carry: carry}, nil
+	case Q12:
+		return Quantizer{codec: c, bits: 12, carry: carry}, nil
 	case Q16:
 		return Quantizer{codec: c, bits: 16, carry: carry}, nil
 	case Q32:
 		return Quantizer{codec: c, bits: 31 - carry, carry: carry}, nil
 	}
-	return Quantizer{}, fmt.Errorf("compression %q is not one of q8, q16, q32", c)
+	return Quantizer{}, fmt.Errorf("compression %q is not one of q8, q10, q12, q16, q32", c)
 }
 
 // Bits returns the codec's bit width b. The integers of a lane are in [-2^(b-1), 2^(b-1)].
@@ -60,11 +66,14 @@ func (q Quantizer) Bits() int { return q.bits }
 // of all. Even a single lane can need b+1 bits, because its range includes +2^(b-1).
 func (q Quantizer) SumBits() (partial, finished int) {
 	partial = q.bits + 1 + q.carry
-	if q.codec == Q8 {
+	if q.IsStochastic() {
 		return partial, q.bits + 1 // The finished sum is requantized.
 	}
 	return partial, partial
 }
+
+// IsStochastic reports whether the codec rounds with noise. Such a codec also rounds the finished sum (Requantize).
+func (q Quantizer) IsStochastic() bool { return q.codec != Q16 && q.codec != Q32 }
 
 // Codec returns the quantizer's codec.
 func (q Quantizer) Codec() Codec { return q.codec }
@@ -82,7 +91,7 @@ type Lane struct {
 //
 //	q = floor(x * 2^(b-1) / 2^(E-126) + u)
 //
-// x is a value of the gradient, b is Bits, and E the block's exponent from Agree. With q8, u is
+// x is a value of the gradient, b is Bits, and E the block's exponent from Agree. If IsStochastic, u is
 // a random number in [0, 1) that depends on the lane's key and the value's index, which gives
 // stochastic rounding. With the other codecs, u is 1/2. Blocks with exponent 0 (all zeros) or 255
 // (not finite) become zero. All vectors have the same length, and len(exps) is Blocks(len(sum)).
@@ -127,7 +136,7 @@ func (q Quantizer) addBlock(sum []int32, e int, g []float32, noise rng.Key, firs
 	k := q.bits - 1 + 126 - e // 2^k is the scale in the formula of SumLanes.
 
 	switch q.codec {
-	case Q8:
+	case Q8, Q10, Q12:
 		addNoisy(sum, k, g, noise, first)
 	case Q16:
 		addNearest(sum, k, g)
@@ -157,8 +166,8 @@ func addNearest(sum []int32, k int, g []float32) {
 	shift := uint32(k) << 23
 	lowest := lowestNormal(k)
 
-	for i, x := range g {
-		if w := math.Float32bits(x); w&exponentField > lowest {
+	for i := addNearestVectors(sum, shift, lowest, g); i < len(g); i++ {
+		if w := math.Float32bits(g[i]); w&exponentField > lowest {
 			sum[i] += floor(math.Float32frombits(w+shift) + 0.5)
 		}
 	}
@@ -188,18 +197,18 @@ func floor(x float32) int32 {
 	return q - int32(math.Float32bits(x-float32(q))>>31)
 }
 
-// Requantize rounds the sum of all lanes back to 8 bits, in place, because adding has made the
-// values wider. It uses only integer operations, and does nothing unless the codec is q8.
+// Requantize rounds the sum of all lanes back to b bits, in place, because adding has made the
+// values wider. It uses only integer operations, and does nothing unless the codec is stochastic.
 //
-// If the largest magnitude in a block has k > 7 bits, the block is shifted right by k-7 bits, with
-// stochastic rounding, and its exponent grows by k-7 to compensate. The exponent becomes 255 if the
+// If the largest magnitude in a block has k > b-1 bits, the block is shifted right by k-(b-1) bits, with
+// stochastic rounding, and its exponent grows by as much to compensate. The exponent becomes 255 if the
 // values no longer fit into a float32, and 0 if they are all zero.
 //
 // sum and exps are the range of the vector that starts at block firstBlock. noise is
 // rng.NewKey(seed, rng.ForRequantize, step), and is indexed by a value's position in the whole vector.
 func (q Quantizer) Requantize(sum []int32, exps []byte, noise rng.Key, firstBlock int) {
 	mustMatch("sum", len(sum), len(exps))
-	if q.codec != Q8 {
+	if !q.IsStochastic() {
 		return
 	}
 

@@ -7,7 +7,7 @@ import (
 	"carillon/job/rng"
 )
 
-// Sum all-reduces a vector: it adds up the vectors of all ranks and, with q8, requantizes the result to 8 bits.
+// Sum all-reduces a vector: it adds up the vectors of all ranks and, with a stochastic codec, requantizes the result.
 // On return, sum and exps are the same on every rank.
 //
 // exps must be the exponents from Agree. alg, q and noise (rng.NewKey(seed, rng.ForRequantize, step)) must be

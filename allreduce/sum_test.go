@@ -22,7 +22,7 @@ import (
 )
 
 var (
-	codecs     = []allreduce.Codec{allreduce.Q8, allreduce.Q16, allreduce.Q32}
+	codecs     = []allreduce.Codec{allreduce.Q8, allreduce.Q10, allreduce.Q12, allreduce.Q16, allreduce.Q32}
 	algorithms = []allreduce.Algorithm{allreduce.Auto, allreduce.Ring, allreduce.TwoShot, allreduce.FanOut}
 )
 

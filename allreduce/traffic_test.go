@@ -20,7 +20,7 @@ func TestMaxBytesSent(t *testing.T) {
 			}
 		}
 
-		for _, codec := range []allreduce.Codec{allreduce.Q8, allreduce.Q16} {
+		for _, codec := range []allreduce.Codec{allreduce.Q8, allreduce.Q12, allreduce.Q16} {
 			q := quantizer(t, codec, lanes)
 			for _, alg := range []allreduce.Algorithm{allreduce.Auto, allreduce.Ring, allreduce.TwoShot, allreduce.FanOut} {
 				for _, ranks := range []int{1, 2, 3, 9} {

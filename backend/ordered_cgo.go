@@ -213,10 +213,20 @@ func (f orderedFunction) arrange(x compute.Value, batch, summed []int) (a operan
 // replace modifies a newly created node, so that a custom call to a kernel computes its value. XLA then removes the
 // node's original operation as dead code.
 func replace(node compute.Value, call kernels.Call, operands ...compute.Value) error {
+	return replaceAll([]compute.Value{node}, call, operands...)
+}
+
+// replaceAll is replace for a kernel with several results.
+func replaceAll(nodes []compute.Value, call kernels.Call, operands ...compute.Value) error {
 	hloOf := func(node compute.Value) **stablehlo.Value { return field[*stablehlo.Value](node, "value") }
 	var inputs []*stablehlo.Value
 	for _, x := range operands {
 		inputs = append(inputs, *hloOf(x))
+	}
+
+	var resultShapes []xlashapes.Shape
+	for _, node := range nodes {
+		resultShapes = append(resultShapes, (*hloOf(node)).Shape())
 	}
 
 	config := stablehlo.CustomCallConfig{
@@ -224,13 +234,15 @@ func replace(node compute.Value, call kernels.Call, operands ...compute.Value) e
 		APIVersion:     stablehlo.CustomCallAPIVersionTypedFFI,
 		BackendConfig:  "{sizes = array<i64: " + joinInts(call.Sizes, ", ") + ">}",
 		OperandLayouts: make([][]int, len(inputs)), // A nil layout means row-major.
-		OutputLayouts:  make([][]int, 1),
+		OutputLayouts:  make([][]int, len(nodes)),
 	}
-	outputs, err := stablehlo.CustomCall(config, inputs, []xlashapes.Shape{(*hloOf(node)).Shape()})
+	outputs, err := stablehlo.CustomCall(config, inputs, resultShapes)
 	if err != nil {
 		return err
 	}
 
-	*hloOf(node) = outputs[0]
+	for i, node := range nodes {
+		*hloOf(node) = outputs[i]
+	}
 	return nil
 }

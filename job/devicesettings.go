@@ -34,9 +34,6 @@ func (d DeviceSettings) String() string {
 	return fmt.Sprintf("%s, gradient checkpointing from %d tokens", precision, d.GradientCheckpointingFrom)
 }
 
-// UsesInt16 reports whether training multiplies by the frozen weights in 16-bit integers.
-func (m Model) UsesInt16() bool { return m.Int16 != nil && *m.Int16 }
-
 // NeedsFlashAttention reports whether the recipe asks for flash attention, so that the job cannot run without it.
 func (m Model) NeedsFlashAttention() bool { return m.FlashAttention != nil && *m.FlashAttention }
 

@@ -41,8 +41,8 @@ type Model struct {
 	// softmax, logits and the trained parameters stay in float32. Only for GPUs and TPUs.
 	BF16 *bool `json:"bf16,omitempty"`
 	// Int16 makes training on a CPU multiply by the frozen weights [in 16-bit integers](backends.md#integers-on-a-cpu). It is faster,
-	// and needs their memory twice. Validation, scores and answers stay in float32.
-	Int16 *bool `json:"int16,omitempty"`
+	// and needs their memory twice. Validation, scores and answers stay in float32. Other backends ignore it.
+	Int16 bool `json:"int16,omitempty"`
 	// FlashAttention computes a decoder's attention with [cuDNN's flash attention](backends.md#flash-attention). It requires
 	// bf16 and an NVIDIA GPU, and cannot be combined with method prefix. It has never run on a real GPU, so it is tested on your
 	// GPU before training starts.
@@ -363,8 +363,8 @@ type Optimization struct {
 
 // AllReduce configures the all-reduce of the gradients.
 type AllReduce struct {
-	// Compression says how gradients are quantized before they are summed: q8 (8 bits, stochastic rounding), q16 or q32 (16
-	// or 32 bits, rounded to nearest).
+	// Compression says how gradients are quantized before they are summed: q8, q10 or q12 (that many bits, with stochastic
+	// rounding), q16 or q32 (rounded to nearest).
 	Compression string `json:"compression"`
 	// Algorithm is the all-reduce algorithm: auto, ring, twoshot or fanout. It changes the speed, never the result.
 	Algorithm string `json:"algorithm"`

@@ -174,6 +174,9 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ memory
 	if backend.IsDevice(choice.Kind) {
 		env.Note("settings for this device: " + j.DeviceSettings().String())
 	}
+	if j.UsesIntegers() {
+		env.Note("settings for this device: int16")
+	}
 
 	if j.FlashFailure != "" {
 		env.Note(j.FlashFailure)

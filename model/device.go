@@ -153,8 +153,6 @@ func (m *Model) checkDevice(t task, o outline) error {
 	case t.bf16 && !backend.IsDevice(m.backendKind):
 		return fmt.Errorf("bf16 is true, and the backend is %s; use %s or %s: bf16 is slower elsewhere",
 			m.backendKind, backend.CUDA, backend.TPU)
-	case t.int16:
-		return m.checkIntegers()
 	}
 	return nil
 }

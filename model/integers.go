@@ -1,7 +1,6 @@
 package model
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/gomlx/compute"
@@ -18,15 +17,12 @@ import (
 // With the setting int16, training multiplies by the frozen weights of linear layers in 16-bit integers. Each such matrix then has two
 // packed forms beside its float32 values, which all other passes read.
 
-// checkIntegers returns an error if the backend cannot multiply in integers.
-func (m *Model) checkIntegers() error {
-	switch {
-	case m.backendKind != backend.CPU:
-		return fmt.Errorf("int16 is true, and the backend is %s; use %s, or set it to false", m.backendKind, backend.CPU)
-	case !m.isOnlyAnalyzed && !m.engine.AddsInOrder():
-		return errors.New("int16 is true, and this processor lacks AVX2; set it to false")
+// hasIntegers reports whether the backend can multiply in integers. Until one is chosen, a model is analyzed for a CPU.
+func (m *Model) hasIntegers() bool {
+	if m.isOnlyAnalyzed {
+		return m.backendKind == "" || m.backendKind == backend.CPU
 	}
-	return nil
+	return m.backendKind == backend.CPU && m.engine.AddsInOrder()
 }
 
 // packedShapes returns the shapes of a matrix's nn.Integers: the plain form, and the transposed one.

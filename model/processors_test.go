@@ -74,10 +74,10 @@ func TestSameBitsOnAllProcessors_XLA(t *testing.T) {
 	}
 }
 
-// Blockwise attention on a list gives the same bits on all processors. A node with little memory recomputes
+// Fused attention on a list gives the same bits on all processors. A node with little memory recomputes
 // its activations, and must still agree with the others.
 func TestLongRowsGiveTheSameBitsOnAllProcessors_XLA(t *testing.T) {
-	const want = "7cac52de0dd872b3"
+	const want = "8c84e7c2ca80c634"
 
 	testtool.Long(t)
 	backendtest.EachCPU(t, "granite", func(t *testing.T, be *backend.Backend) {

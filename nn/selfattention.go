@@ -10,13 +10,18 @@ import (
 // SelfAttention returns the attention [B, H, T, hd] of each token to its own text, for q [B, H, T, hd], and the k and v
 // [B, KV, T, hd] of the same tokens. The queries also attend to the keys in the KV cache, and to those of prefix tuning.
 //
-// It reads a list of several texts as it is, unless their slots take less work, or flash attention needs them.
+// It reads a list of several texts as it is, unless their slots take less work, or flash attention needs them. On a CPU, one
+// kernel computes long rows.
 func SelfAttention(p Params, s Sequence, q, k, v *Node, sc Scores) *Node {
 	if p.b.cache != nil && !s.Encoder {
 		k, v = p.b.cache.update(k, v)
 	}
 
 	p.checkFlash(sc, q.Shape().Dim(3))
+	if cpu := sc.fusedKernels(q); cpu != nil {
+		k, v = withPrefix(p, k, v)
+		return sc.fused(cpu, s, q, k, v)
+	}
 	if !sc.prefersSlots(p, s) {
 		return sc.inRows(p, s, q, k, v)
 	}

@@ -12,6 +12,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 	"github.com/gomlx/gomlx/core/tensors"
 
+	"carillon/backend"
 	"carillon/backend/backendtest"
 	"carillon/job/layout"
 )
@@ -35,6 +36,41 @@ func textOf(id int32, n, alike int) layout.Text {
 
 // Each way to compute attention gives the output and the gradients of dense attention over each text alone.
 func TestAttentionSeesOnlyItsOwnText(t *testing.T) {
+	checkAttention(t, backendtest.Go(t), func(p Params, s Sequence, q, k, v *Node, sc Scores) []*Node {
+		keys, values := withPrefix(p, k, v)
+		t, n := q.Shape().Dim(2), keys.Shape().Dim(2)
+
+		return []*Node{
+			sc.attention(q, keys, values, sc.selfBias(p, s, t, n)),
+			newBlockwise(s, t, n-t, sc).apply(q, keys, values),
+			s.throughSlots(func(_ int, c slots) *Node { return sc.inRows(p, c.rows, c.queries(q), c.context(k), c.context(v)) }),
+		}
+	})
+}
+
+// The slots are rows with one text and padding.
+func TestFusedAttentionSeesOnlyItsOwnText_XLA(t *testing.T) {
+	be := backendtest.XLA(t)
+	cpu, ok := be.Compute().(AttentionKernels)
+	if !ok {
+		t.Skipf("this test needs the CPU with AVX2 or NEON; the backend is %s", be.Why())
+	}
+
+	checkAttention(t, be, func(p Params, s Sequence, q, k, v *Node, sc Scores) []*Node {
+		if sc.Cap != 0 {
+			return []*Node{SelfAttention(p, s, q, k, v, sc)}
+		}
+
+		inSlots := s.throughSlots(func(_ int, c slots) *Node {
+			keys, values := withPrefix(p, c.context(k), c.context(v))
+			return sc.fused(cpu, c.rows, c.queries(q), keys, values)
+		})
+		return []*Node{SelfAttention(p, s, q, k, v, sc), inSlots}
+	})
+}
+
+// checkAttention compares the results of ways with dense attention over each text alone.
+func checkAttention(t *testing.T, be *backend.Backend, ways func(p Params, s Sequence, q, k, v *Node, sc Scores) []*Node) {
 	texts := []layout.Text{textOf(1, 60, 40), textOf(2, 170, 50), textOf(3, 9, 0), textOf(4, 45, 45)}
 
 	for name, tt := range map[string]struct {
@@ -46,6 +82,7 @@ func TestAttentionSeesOnlyItsOwnText(t *testing.T) {
 		"window":               {Scores: Scores{Causal: true, Window: 20}},
 		"prefix":               {Scores: Scores{Causal: true}, prefix: 5},
 		"all at once":          {Scores: Scores{Causal: true, Window: 30, Cap: 1.5}, prefix: 3, shared: 48},
+		"shared window":        {Scores: Scores{Causal: true, Window: 30}, prefix: 3, shared: 48},
 		"bidirectional":        {prefix: 2},
 		"bidirectional window": {Scores: Scores{Window: 20}},
 	} {
@@ -54,7 +91,7 @@ func TestAttentionSeesOnlyItsOwnText(t *testing.T) {
 			shape := layout.Shape{Rows: 1, Size: layout.Size{Tokens: 300}, Texts: 5, Longest: layout.Size{Tokens: 176}, Shared: tt.shared}
 			pass := shape.Pass(texts)
 
-			exec := MustNewExec(backendtest.Go(t).Compute(), func(g *Graph) (all []*Node) {
+			exec := MustNewExec(be.Compute(), func(g *Graph) (all []*Node) {
 				wave := func(heads, tokens int, frequency float64) *Node {
 					return Sin(MulScalar(IotaFull(g, shapes.Make(dtypes.Float32, 1, heads, tokens, 4)), frequency))
 				}
@@ -90,13 +127,7 @@ func TestAttentionSeesOnlyItsOwnText(t *testing.T) {
 					return tt.attention(own(q), keys, values, tt.selfBias(p, alone, n, tt.prefix+n))
 				})
 
-				s := sequenceOf(g, pass)
-				keys, values := withPrefix(p, k, v)
-				for _, y := range []*Node{
-					tt.attention(q, keys, values, tt.selfBias(p, s, shape.Tokens, tt.prefix+shape.Tokens)),
-					newBlockwise(s, shape.Tokens, tt.prefix, tt.Scores).apply(q, keys, values),
-					s.throughSlots(func(_ int, c slots) *Node { return tt.inRows(p, c.rows, c.queries(q), c.context(k), c.context(v)) }),
-				} {
+				for _, y := range ways(p, sequenceOf(g, pass), q, k, v, tt.Scores) {
 					add(func(own func(*Node) *Node) *Node { return own(y) })
 				}
 				return all
@@ -109,8 +140,7 @@ func TestAttentionSeesOnlyItsOwnText(t *testing.T) {
 
 				isNear := func(a, b float32) bool { return math.Abs(float64(a-b)) < 3e-5 }
 				if !slices.EqualFunc(got, want, isNear) || slices.Max(want) < 0.1 {
-					t.Errorf("%s attention has another %s", []string{"dense", "blockwise", "slot"}[i/4],
-						[]string{"y", "dq", "dk", "dv"}[i%4])
+					t.Errorf("way %d has another %s", i/4, []string{"y", "dq", "dk", "dv"}[i%4])
 				}
 			}
 		})

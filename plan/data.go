@@ -170,7 +170,13 @@ func (p *Plan) measure(ctx context.Context, env run.Env) error {
 		return err
 	}
 
-	traits := model.Traits(p.Spec.BaseModel)
+	modelType, arch, err := model.ReadArchitecture(p.Spec.BaseModel)
+	if err != nil {
+		return err
+	}
+
+	traits := arch.Describe()
+	p.facts.Base.ModelType = modelType
 	p.facts.Base.Width = traits.Width
 	p.facts.Base.Context = traits.Context
 	p.facts.Base.Decoder = traits.Causal

@@ -20,7 +20,7 @@ max_steps: 20
 learning_rate: 2e-3
 warmup_ratio: 0 # there are only 20 steps
 lr_scheduler: linear
-compression: q8 # gradients are sent in 8 bits
+compression: q12 # gradients are sent in 12 bits
 save_steps: 8
 seed: 42
 watch: none # the demo does not measure forgetting

@@ -20,7 +20,7 @@ learning_rate: 2e-3
 lr_scheduler: linear
 warmup_steps: 10
 weight_decay: 0
-compression: q8 # gradients are sent in 8 bits
+compression: q12 # gradients are sent in 12 bits
 save_steps: 40
 seed: 42
 watch: none # the demo does not measure forgetting

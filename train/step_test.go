@@ -53,7 +53,7 @@ func TestUpdateAndCheck(t *testing.T) {
 // The buffer must never grow, because that would copy a sum of gigabytes.
 func TestTheReservedMemoryHoldsTheWidestSum(t *testing.T) {
 	const size, buckets = 1 << 16, 16
-	for _, codec := range []allreduce.Codec{allreduce.Q8, allreduce.Q16, allreduce.Q32} {
+	for _, codec := range []allreduce.Codec{allreduce.Q8, allreduce.Q12, allreduce.Q16, allreduce.Q32} {
 		for _, lanes := range []int{1, 2, 64} {
 			q, _ := allreduce.NewQuantizer(codec, lanes)
 			u := &updater{quantizer: q}

@@ -1,6 +1,7 @@
 //go:build cgo && linux
 
 // The kernels for AVX2 with FMA.
+#include "attention.h"
 #include "integers.h"
 #include "product.h"
 #include "sum.h"
@@ -33,4 +34,4 @@ TARGET void carillon_expand_avx2(const expansion *e) {
 	}
 }
 
-const kernels carillon_avx2 = {multiply, pack_integers, multiply_integers, add_up, carillon_expand_avx2};
+const kernels carillon_avx2 = {multiply, pack_integers, multiply_integers, add_up, carillon_expand_avx2, attend, attend_backward};

@@ -10,8 +10,10 @@ package kernels
 import "C"
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"slices"
 	"unsafe"
@@ -123,6 +125,30 @@ func Packing(n, k int, bTransposed bool) Call {
 func IntegerMatMul(m, n, k int) Call {
 	sizes := MatMul(1, m, n, k, false, false).Sizes
 	return Call{Target: "carillon_integer_product", Sizes: append(sizes, blockDepth(k))}
+}
+
+// AttentionSizes are the sizes of Attention's operands.
+type AttentionSizes struct {
+	Rows, Heads, KeyHeads, Queries, Keys, Width int
+
+	Window int // a query sees only keys whose position differs from its own by less; 0: no window
+}
+
+func (s AttentionSizes) list() []int {
+	return []int{s.Rows, s.Heads, s.KeyHeads, s.Queries, s.Keys, s.Width, cmp.Or(s.Window, math.MaxInt32)}
+}
+
+// Attention returns the call for softmax(q·kᵀ)·v, of the shape of q, and for the statistics [Rows, Heads, 2, Queries] that its gradient
+// needs. Its operands are q [Rows, Heads, Queries, Width], k and v [Rows, KeyHeads, Keys, Width], and the visibility.
+//
+// The visibility, int32 [Rows, 3, Keys], has for each key the first query that sees it, the query after the last, and its position. The
+// queries have the positions of the last keys.
+func Attention(s AttentionSizes) Call { return Call{Target: "carillon_attention", Sizes: s.list()} }
+
+// AttentionGradient returns the call for the gradients of q, k and v. Those of k and v are [Rows, Heads, Keys, Width]: query heads that
+// share a key head have their own. Its operands are those of Attention, its two results, and the gradient of the first.
+func AttentionGradient(s AttentionSizes) Call {
+	return Call{Target: "carillon_attention_gradient", Sizes: s.list()}
 }
 
 // Sum returns the call for y [outer, inner], the sum of x [outer, k, inner] over its middle axis.

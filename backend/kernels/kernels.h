@@ -1,4 +1,4 @@
-// These declarations are shared by kernels.go, ffi.c and the file of each instruction set. doc.go defines the results.
+// These declarations are shared by kernels.go, ffi.c, pool.c and the file of each instruction set. doc.go defines the results.
 
 #pragma once
 
@@ -31,6 +31,19 @@ typedef struct {
 	long blocks;
 } expansion;
 
+// attention has the operands and results of attention and of its gradient. kernels.go gives their shapes.
+typedef struct {
+	long rows, heads, key_heads, queries, keys, width, window;
+	const float *q, *k, *v, *dy;
+	const int32_t *visibility;
+	float *y, *statistics, *dq, *dk, *dv;
+} attention;
+
+enum { QUERIES = 64, RUN_KEYS = 60 }; // how many queries and keys attention takes at a time
+
+// An attention_kernel computes one piece of the results. ffi.c has the number of pieces, and the size of scratch.
+typedef void attention_kernel(const attention *a, long piece, float *scratch);
+
 // A column_kernel computes columns [from, to) of c. It uses SCRATCH floats of scratch, aligned to 64 bytes.
 typedef void column_kernel(const product *p, long from, long to, float *scratch);
 
@@ -39,6 +52,7 @@ typedef struct {
 	column_kernel *multiply, *pack_integers, *multiply_integers;
 	void (*add_up)(const sum *s);
 	void (*expand)(const expansion *e);
+	attention_kernel *attend, *attend_backward;
 } kernels;
 
 enum { MAX_DEPTH = 384, MAX_BLOCK = 96 * 1024, SCRATCH = MAX_BLOCK + 8 * MAX_DEPTH };

@@ -1,6 +1,7 @@
 //go:build cgo && linux
 
 // The kernels for Arm's NEON.
+#include "attention.h"
 #include "integers.h"
 #include "product.h"
 #include "sum.h"
@@ -15,4 +16,4 @@ static void expand(const expansion *e) {
 	}
 }
 
-const kernels carillon_neon = {multiply, pack_integers, multiply_integers, add_up, expand};
+const kernels carillon_neon = {multiply, pack_integers, multiply_integers, add_up, expand, attend, attend_backward};

@@ -190,7 +190,7 @@ func (c compiler) settingsOn(be *backend.Backend, settings model.Settings, info 
 		settings.DeviceDefaults.GradientCheckpointingFrom = job.AllLengths
 	}
 
-	c.log.Info("device settings", "chosen", settings.DeviceSettings().String(), "int16", settings.UsesInt16())
+	c.log.Info("device settings", "chosen", settings.DeviceSettings().String(), "int16", settings.Int16 && be.AddsInOrder())
 	return settings, nil
 }
 

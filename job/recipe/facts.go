@@ -42,6 +42,7 @@ type Files struct {
 // Base describes the base model.
 type Base struct {
 	Dir        string // directory on this machine
+	ModelType  string // the model_type in its config.json
 	Width      int    // hidden size
 	Context    int    // context length in tokens
 	MinLength  int    // the shortest sequence_len with room for the special tokens

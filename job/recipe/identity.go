@@ -19,7 +19,7 @@ import (
 
 // IdentityFormat is hashed into every identity. Raise it when the hashed fields, a job's arithmetic or a backend's fingerprint change.
 // Stored jobs then continue with an upgrade (Upgrade).
-const IdentityFormat = 17
+const IdentityFormat = 18
 
 // IsInIdentity reports whether a key of a recipe can change the trained weights.
 func IsInIdentity(name string) bool {

@@ -58,7 +58,7 @@ func TestIdentityIncludesWhatCanChangeTheWeights(t *testing.T) {
 		"chat_template_kwargs": "{enable_thinking: true}",
 		"mask_history":         "false", "token_dropout": "0", "mlm_probability": "0.3", "neftune_noise_alpha": "0", "bf16": "false",
 		"flash_attention": "false", "load_in_4bit": "false", "gradient_checkpointing": "false", "source_prefix": "",
-		"chat_template": "zephyr", "int16": "false",
+		"chat_template": "zephyr",
 	}
 
 	for _, tt := range []struct {

@@ -91,6 +91,7 @@ func init() {
 		methodKeys(),
 		dataKeys(),
 		objectiveKeys(),
+		integerKeys(),
 		tokenizationKeys(),
 		batchKeys(),
 		forTraining(optimizerKeys()),

@@ -49,18 +49,6 @@ func modelKeys() []key {
 		},
 		{name: "bf16", role: ShapesModel, doc: "[true where the device supports it](backends.md#on-a-gpu-or-tpu)", remote: anyValue},
 		{
-			name: "int16",
-			doc:  "false",
-			role: ShapesModel,
-			check: func(r *resolver) string {
-				s := r.spec
-				return when(s.UsesInt16() && (s.Method == "full" || s.IsFitted() || s.BaseBits() != 0),
-					"true, but this job trains through no frozen float32 weights; "+
-						"it cannot be combined with method full, a classifier of method feature, load_in_4bit or load_in_8bit")
-			},
-			remote: anyValue,
-		},
-		{
 			name: "flash_attention",
 			doc:  "[true where the GPU and the model support it](backends.md#flash-attention)",
 			role: ShapesModel,

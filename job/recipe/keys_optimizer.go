@@ -106,10 +106,17 @@ func optimizerKeys() []key {
 		{name: "max_grad_norm", value: 1.0, reason: asInTransformers, bounds: between(0, 1e30), remote: anyValue},
 		{
 			name:   "compression",
-			value:  "q8",
-			reason: "a quarter of the bytes of float32",
+			doc:    "q10 with method full, and otherwise q12",
+			reason: "the fewest bits with which the loss is that of float32",
+			derive: func(r *resolver) any {
+				// An adapter loses more by the same rounding (test/quality/DEFAULTS.md).
+				if r.spec.Method == "full" {
+					return "q10"
+				}
+				return "q12"
+			},
 			choices: &choices{
-				supported:   []string{"q8", "q16", "q32"},
+				supported:   []string{"q8", "q10", "q12", "q16", "q32"},
 				unsupported: []string{"q4", "topk"},
 				spellings:   map[string]string{"none": "q32"},
 			},

@@ -31,7 +31,7 @@ func TestIntegersAreThoseOfTheHost_XLA(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dq := quantizerOn(t, open(t))
-			for _, codec := range []allreduce.Codec{allreduce.Q8, allreduce.Q16, allreduce.Q32} {
+			for _, codec := range []allreduce.Codec{allreduce.Q8, allreduce.Q10, allreduce.Q12, allreduce.Q16, allreduce.Q32} {
 				for _, half := range []bool{false, true} {
 					if err := dq.Check(must(allreduce.NewQuantizer(codec, 2)), half); err != nil {
 						t.Errorf("bfloat16: %t: %v", half, err)

@@ -55,7 +55,7 @@ func integers(q allreduce.Quantizer, x, exps, key *Node) *Node {
 	scaled := Bitcast(Where(isKept, scaledBits, ZerosLike(bits)), dtypes.Float32)
 
 	switch q.Codec() {
-	case allreduce.Q8:
+	case allreduce.Q8, allreduce.Q10, allreduce.Q12:
 		return floor(Add(scaled, uniform(key, x.Shape().Dim(0))))
 	case allreduce.Q16:
 		return floor(AddScalar(scaled, 0.5))

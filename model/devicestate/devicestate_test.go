@@ -58,7 +58,8 @@ func TestTheDevicesComputeTheBitsOfTheHost_XLA(t *testing.T) {
 		codec                allreduce.Codec
 		devices, lanes, size int
 	}{
-		{allreduce.Q8, 3, 8, 160*allreduce.Block + 77},
+		{allreduce.Q10, 3, 8, 160*allreduce.Block + 77},
+		{allreduce.Q12, 2, 16, 1000},                 // The sums of a device are int16, and their total is int32.
 		{allreduce.Q16, 2, 1, 160 * allreduce.Block}, // One device has no lane.
 		{allreduce.Q32, 1, 4, 40_000},
 		{allreduce.Q8, 3, 300, 1000}, // One device owns nothing, and the sums are int32.

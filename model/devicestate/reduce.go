@@ -274,7 +274,7 @@ func finishGraph(q allreduce.Quantizer, in []*Node) []*Node {
 	tokens := element(in[4], 1)
 
 	var requantized []*Node
-	if q.Codec() == allreduce.Q8 {
+	if q.IsStochastic() {
 		sum, exps = requantize(q, sum, exps, key, position)
 		requantized = []*Node{sum, exps}
 	}

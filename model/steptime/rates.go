@@ -19,7 +19,6 @@ const (
 	WaitSeconds      = 1e-4  // a device's idle time after each program, until the host has started the next
 	linkFraction     = 0.9   // the fraction of a link's bits that carry data
 	memoryRate       = 2e9   // bytes per second of host memory bandwidth per core, counting at least 25 cores
-	maxSendRate      = 3.6e9 // bytes per second that a machine can send on all its all-reduce connections
 	maxStoreRate     = 2.8e9 // bytes per second that a machine uploads to S3: 32 parallel requests of 85 to 90 MB/s
 )
 
@@ -29,6 +28,13 @@ const (
 const (
 	attentionFraction         = 0.55
 	attentionGradientFraction = 0.4
+)
+
+// With many cores, the slowest goroutine of each all-reduce channel limits what a machine can send. These are their measured shares of
+// sendWork (docs/results.md#host-work).
+const (
+	connectionShare = 0.24 // writing to a connection, or reading from it; a channel has one for each other machine
+	readerShare     = 0.09 // taking the frames of all these connections from the node's own server
 )
 
 // hostWork is what a processing stage costs on the host's CPU, per parameter (for sendWork, per byte).
@@ -78,7 +84,7 @@ func (m Machines) rates() rates {
 		cores:       float64(m.Cores),
 		memory:      memoryRate * float64(max(25, m.Cores)),
 		link:        linkFraction * m.Link / 8,
-		send:        maxSendRate,
+		send:        allreduce.Channels / (sendWork.seconds * max(readerShare, connectionShare/float64(max(1, m.Count-1)))),
 	}
 	r.update = r.host(updateWork, 1)
 	return r

@@ -1,6 +1,7 @@
 package estimate
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -30,6 +31,7 @@ var update = flag.Bool("update", false, "write the computed tables of the docs")
 const (
 	defaultJobsPage = "../../docs/start/gpu.md"
 	largeJobsPage   = "../../docs/guides/large-job.md"
+	largeModelsPage = "../../docs/cluster/large-models.md"
 )
 
 // workload is a model's config.json with a dataset. The lengths of the texts are log-normal, and each byte is a token.
@@ -233,6 +235,36 @@ func TestTheTableOfLargeJobs(t *testing.T) {
 	}
 
 	checkTable(t, largeJobsPage, largeJobsHead, table)
+}
+
+const linksHead = `| GPUs | Tokens in a step | One machine | Four, at 10 Gbit/s | at 25 Gbit/s | at 100 Gbit/s |
+|---|---|---|---|---|---|
+`
+
+func TestTheTableOfLinks(t *testing.T) {
+	if !*update {
+		testtool.Long(t)
+	}
+
+	const length = 2048
+	table := linksHead
+
+	for _, rows := range []int{32, 128, 512} {
+		p := llama8B.filling(length).plan(t, "method=full", fmt.Sprint("batch_size=", rows))
+
+		for _, gpu := range []string{"A100-80GB", "H100"} {
+			table += fmt.Sprintf("| %s | %s |", gpu, humanize.Comma(int64(rows*length)))
+
+			for _, cluster := range []steptime.Machines{{Count: 1}, {Count: 4, Link: 10e9}, {Count: 4, Link: 25e9}, {Count: 4, Link: 100e9}} {
+				m := machinesOf(t, cluster.Count, "8x"+gpu, 96)
+				m.Link = cmp.Or(cluster.Link, m.Link)
+				table += fmt.Sprintf(" %.0f |", float64(rows*length)/estimate(t, p, m).Step.Seconds()/1000)
+			}
+			table += "\n"
+		}
+	}
+
+	checkTable(t, largeModelsPage, linksHead, table)
 }
 
 // checkTable compares the table of a page that begins with head, or with -update rewrites it.

@@ -158,11 +158,14 @@ func (j Plan) frozenHint() string {
 	if j.LoadIn4Bit || j.Method == "full" {
 		return "a smaller base_model"
 	}
-	if j.UsesInt16() {
+	if j.UsesIntegers() {
 		return "int16: false, or a smaller base_model"
 	}
 	return "load_in_4bit: true, or a smaller base_model"
 }
+
+// UsesIntegers reports whether the key int16 has an effect. Until a backend is chosen, the plan is for a CPU.
+func (j Plan) UsesIntegers() bool { return j.Int16 && (j.Kind == "" || j.Kind == backend.CPU) }
 
 // gradientsOnHost returns the host memory of the lanes' unquantized gradients. Each lane must keep its current gradient
 // bucket until all nodes have agreed on the quantization scale. If the device quantizes them, they stay there.
@@ -427,7 +430,7 @@ func (j Plan) On(c backend.Choice, recorded *job.DeviceSettings) (_ Plan, err er
 // OnBackend returns the plan with the model's memory estimates recomputed for the backend in j.Kind, such as CUDA. It
 // returns an error if that backend cannot train the job.
 func (j Plan) OnBackend() (_ Plan, err error) {
-	if backend.IsDevice(j.Kind) || j.DeviceSettings().BF16 || j.UsesInt16() {
+	if backend.IsDevice(j.Kind) || j.DeviceSettings().BF16 || (j.Int16 && !j.UsesIntegers()) {
 		j.Base.Memory, err = model.MemoryOn(j.Kind, j.Settings)
 	}
 	return j, job.BadInput(err)

@@ -12,6 +12,7 @@ import functools
 import itertools
 import json
 import re
+import resource
 import shutil
 import socket
 import statistics
@@ -39,6 +40,12 @@ class Row(NamedTuple):
     title: str
     ours: Callable[[], object]
     theirs: Callable[[], object]
+
+
+class Took(NamedTuple):
+    """The result of a side that has timed itself."""
+
+    seconds: float
 
 
 def carillon(*args: object) -> None:
@@ -129,7 +136,7 @@ def exporting(title: str, run: Callable[[], Path], load: Callable[[Path], Any], 
         if probes:
             carillon("export", run(), "--format", "merged", "--out", out)
         else:
-            subprocess.run([PROGRAMS / "api", run(), out], check=True)
+            subprocess.run([PROGRAMS / "api", "export", run(), out], check=True)
         shutil.rmtree(out)
 
     def theirs() -> None:
@@ -139,12 +146,110 @@ def exporting(title: str, run: Callable[[], Path], load: Callable[[Path], Any], 
     return Row(f"`export`, {title}", ours, theirs)
 
 
+def calling(count: int, at_once: int) -> Row:
+    texts = [record["text"] for record in news()[1000 : 1000 + count]]
+
+    def ours() -> Took:
+        command = [PROGRAMS / "api", "predict", classifier(), str(at_once)]
+        return Took(float(subprocess.check_output(command, input=json.dumps(texts), text=True)))
+
+    def theirs() -> Took:
+        model = merged(transformers.AutoModelForSequenceClassification, MINILM, classifier(), num_labels=4)
+        tokenizer = transformers.AutoTokenizer.from_pretrained(MINILM)
+        return Took(seconds(lambda: encode(model, tokenizer, sorted(texts, key=len), min(at_once, 32))))
+
+    return Row(f"`Model.Predict`, {count} texts, {at_once} in a call", ours, theirs)
+
+
+def trainable(method: str) -> tuple[Any, Any]:
+    """Returns the classifier and its optimizer."""
+    model = transformers.AutoModelForSequenceClassification.from_pretrained(MINILM, num_labels=4)
+    if method == "lora":
+        model = peft.PeftModel.from_pretrained(model, classifier() / "adapter", is_trainable=True)
+    return model, torch.optim.AdamW([p for p in model.parameters() if p.requires_grad])
+
+
+def train_step(model: Any, optimizer: Any) -> None:
+    tokenizer = transformers.AutoTokenizer.from_pretrained(MINILM)
+    batch = tokenizer([record["text"] for record in news()[:8]], padding=True, return_tensors="pt")
+    model(**batch, labels=torch.arange(8) % 4).loss.backward()
+    optimizer.step()
+
+
+def save_state(model: Any, optimizer: Any) -> None:
+    model.save_pretrained(OUT / "state")
+    torch.save(optimizer.state_dict(), OUT / "state/optimizer.pt")
+
+
+def fresh_run(method: str, steps: int, *settings: str) -> Path:
+    shutil.rmtree(OUT / "fresh", ignore_errors=True)
+    keys = (f"method={method}", f"max_steps={steps}", "batch_size=8", "val_set_size=0", "pooling=none", *settings)
+    data = written("news.jsonl", news()[:400])
+    carillon("train", data, "--base", MINILM, "--out", OUT / "fresh", *(argument for key in keys for argument in ("--set", key)))
+    return OUT / "fresh"
+
+
+def saving(method: str, steps: int) -> Row:
+    """Carillon saves in the background, so its time is the difference between runs with and without checkpoints."""
+
+    def run_with(save_steps: int) -> tuple[float, int]:
+        before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+        run = fresh_run(method, steps, f"save_steps={save_steps}", f"save_total_limit={steps}")
+        return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before, len(list(run.rglob("manifest-*.json")))
+
+    def ours() -> Took:
+        (more_seconds, more), (fewer_seconds, fewer) = run_with(1), run_with(steps)
+        return Took((more_seconds - fewer_seconds) / (more - fewer))
+
+    def theirs() -> Took:
+        state = trainable(method)
+        train_step(*state)
+        start = time.process_time()
+        save_state(*state)
+        return Took(time.process_time() - start)
+
+    return Row(f"a checkpoint of MiniLM, `{method}`, in CPU time", ours, theirs)
+
+
+def resuming(method: str) -> Row:
+    """Both sides load a checkpoint, and are timed until the end of the next step. A finished run continues as a fork."""
+    parent = functools.cache(lambda: fresh_run(method, 2))
+
+    def ours() -> Took:
+        shutil.rmtree(OUT / "fork", ignore_errors=True)
+        command = [PROGRAMS / "carillon", "train", parent(), "--fork", "last", "--set", "max_steps=3", "--out", OUT / "fork"]
+
+        start = time.perf_counter()
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+            times = [time.perf_counter() for line in process.stdout or [] if line.startswith("step 3/3")]
+        return Took(times[0] - start)
+
+    def theirs() -> Took:
+        state = trainable(method)
+        train_step(*state)
+        save_state(*state)
+
+        start = time.perf_counter()
+        model, optimizer = trainable(method)
+        optimizer.load_state_dict(torch.load(OUT / "state/optimizer.pt"))
+        train_step(model, optimizer)
+        return Took(time.perf_counter() - start)
+
+    return Row(f"resuming MiniLM, `{method}`", ours, theirs)
+
+
 def commands() -> Iterator[Row]:
     for count in (20, 2000):
         yield classifying("predict", count)
         yield classifying("eval", count)
     for count in (2, 64):
         yield generating(count)
+
+    yield calling(160, 1)
+    yield calling(2000, 2000)
+    for method in ("lora", "full"):
+        yield saving(method, 12)
+        yield resuming(method)
 
     small = functools.partial(merged, transformers.AutoModelForSequenceClassification, MINILM, num_labels=4)
     large = functools.partial(merged, transformers.AutoModelForCausalLM, SMOLLM)
@@ -213,8 +318,8 @@ def requests(send: Callable[..., None]) -> Iterator[Row]:
 
 def seconds(work: Callable[[], object]) -> float:
     start = time.perf_counter()
-    work()
-    return time.perf_counter() - start
+    result = work()
+    return result.seconds if isinstance(result, Took) else time.perf_counter() - start
 
 
 def measure(row: Row, pairs: int) -> str:

@@ -62,6 +62,11 @@ def news(data: Path) -> Iterator[object]:
         yield {"text": line.partition("\t")[0]}
 
 
+def reports(data: Path) -> Iterator[object]:
+    """One plain text, which fills long rows."""
+    yield {"text": "\n\n".join(record["text"] for record in read(data / "uses/fomc-statements.jsonl"))}
+
+
 def write(path: Path, records: Iterable[object]) -> None:
     path.write_text("".join(json.dumps(record) + "\n" for record in records))
 
@@ -71,6 +76,6 @@ if __name__ == "__main__":
     out.mkdir(parents=True, exist_ok=True)
     random.seed(1)
 
-    for dataset in (intents, conversations, preferences, summaries, pages, news):
+    for dataset in (intents, conversations, preferences, summaries, pages, news, reports):
         write(out / f"{dataset.__name__}.jsonl", dataset(source))
     write(out / "answers.jsonl", read(source / "objectives/medquad-pairs-train.jsonl"))

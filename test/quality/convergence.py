@@ -1,6 +1,6 @@
 """Compares default hyperparameters with alternatives, by the test score of runs that share their data and their seed.
-Exits with 1 if a default is worse than its alternative by more than the spread of the seeds, or if compression costs more than 1 %
-of what training gains. Finished runs are kept in OUT, and an interrupted run resumes from its checkpoint."""
+Exits with 1 if a default is worse than its alternative by more than the spread of the seeds, or if compression costs more than 0.001
+of loss. Finished runs are kept in OUT, and an interrupted run resumes from its checkpoint."""
 import argparse
 import dataclasses
 import json
@@ -21,6 +21,7 @@ CHAT_MODEL = dict(base_model=tasks.SMOLLM2, chat_template="chatml", method="lora
 SENTENCE_TASKS = ("banking77", "trec", "goemotions", "stsb")
 SMALL_DECODER = dict(base_model="../distilgpt2", val_set_size=0)
 TINY_DECODER = dict(base_model="../tiny/run/model", val_set_size=0)
+SHORT_RUN = dict(val_set_size=0, num_epochs=1, batch_size=8)
 
 
 def split(records, train, test):
@@ -80,6 +81,19 @@ def restaurants(data, count):
     return split([dict(prompt=r["text"], completion=r["label"]) for r in tasks.TASKS["e2e"].read(data)[0]], count, 100)
 
 
+def descriptions(data, count):
+    train, test = restaurants(data, count)
+    return train, test[:40]
+
+
+def summaries(data, count):
+    return ([dict(source=r["prompt"], target=r["completion"]) for r in part] for part in descriptions(data, count))
+
+
+def sentiments(data, count):
+    return split(tasks.TASKS["phrasebank"].read(data)[0], count, 150)
+
+
 def preferences(data, count):
     return split(tasks.short_preferences(data), count, 40)
 
@@ -100,21 +114,38 @@ JOBS = {
     "lora": Job(sentences, 4000, dict(SMALL_DECODER, method="lora")),
     "lora-32": Job(sentences, 4000, dict(SMALL_DECODER, method="lora", batch_size=32)),
     "full": Job(phrases, 64000, dict(TINY_DECODER, method="full")),
-    "full-128": Job(phrases, 64000, dict(TINY_DECODER, method="full", batch_size=128)),
     "classifier": Job(phrasebank, 300, dict(base_model=tasks.MINILM, method="lora")),
     "long-tail": Job(emotions, 600, dict(base_model=tasks.MINILM, method="lora"), metric="macro_f1"),
     "prompt": Job(restaurants, 200, dict(base_model="distilbert/distilgpt2", method="prompt", val_set_size=0)),
     "gpu-classifier": Job(phrasebank, 300, dict(base_model=tasks.MINILM, method="lora"), "fakegpu"),
     "gpu-chats": Job(chats, 50, CHAT_MODEL, "fakegpu"),
     "gpu-dpo": Job(preferences, 96, dict(CHAT_MODEL, task_type="dpo", val_set_size=0), "fakegpu"),
+    "full-chats": Job(descriptions, 96, dict(SHORT_RUN, base_model=tasks.SMOLLM2, method="full")),
+    "full-t5": Job(summaries, 240, dict(SHORT_RUN, base_model=tasks.T5, method="full")),
+    "full-classifier": Job(sentiments, 800, dict(SHORT_RUN, base_model=tasks.MINILM, method="full")),
 }
+
+# A published model of each family that has been tried with int16, and its data.
+FAMILIES = {
+    "llama": (tasks.SMOLLM2, descriptions, 96),
+    "bert": (tasks.MINILM, sentiments, 800),
+    "t5": (tasks.T5, summaries, 240),
+    "flan-t5": ("google/flan-t5-small", summaries, 240),
+    "distilbert": (tasks.DISTILBERT, sentiments, 320),
+    "modernbert": ("answerdotai/ModernBERT-base", sentiments, 160),
+    "gpt2": ("distilbert/distilgpt2", descriptions, 120),
+    "granite": ("ibm-granite/granite-4.0-350m", descriptions, 48),
+    "roberta": ("FacebookAI/roberta-base", sentiments, 320),
+}
+for family, (base, read, records) in FAMILIES.items():
+    JOBS[family] = Job(read, records, dict(SHORT_RUN, base_model=base, method="lora", int16=True))
 
 
 @dataclasses.dataclass
 class Comparison:
     job: str
     alternative: dict  # the keys that replace defaults
-    share_of_gain: float = 0  # if set, this limits the difference, instead of the seeds' spread, and one seed suffices
+    tolerance: float = 0  # if set, this limits the difference, instead of the seeds' spread
 
 
 COMPARISONS = {
@@ -126,8 +157,8 @@ COMPARISONS = {
     "batch-full": Comparison("full", dict(batch_size=64)),
     "class-weights": Comparison("long-tail", dict(balance="none")),
     "rate-prompt": Comparison("prompt", dict(learning_rate=0.01)),
-    "q8-full": Comparison("full-128", dict(compression="q32"), share_of_gain=0.01),
-    "q8-classifier": Comparison("classifier", dict(compression="q32")),
+    **{f"q10-{job}": Comparison(job, dict(compression="q32"), tolerance=0.001) for job in ("full-chats", "full-t5", "full-classifier")},
+    **{f"int16-{family}": Comparison(family, dict(int16=False, compression="q32")) for family in FAMILIES},
     "bf16-classifier": Comparison("gpu-classifier", dict(bf16=False)),
     "bf16-chats": Comparison("gpu-chats", dict(bf16=False)),
     "bf16-dpo": Comparison("gpu-dpo", dict(bf16=False)),
@@ -207,15 +238,10 @@ def compare(args, name):
     """Prints a row of the table, and returns whether the default holds."""
     c = COMPARISONS[name]
     metric = JOBS[c.job].metric
-    seeds = args.seeds[:1] if c.share_of_gain else args.seeds
-    pairs = [[result(args, c.job, keys, seed) for keys in ({}, c.alternative)] for seed in seeds]
+    pairs = [[result(args, c.job, keys, seed) for keys in ({}, c.alternative)] for seed in args.seeds]
     default, alternative = ([run["score"] for run in side] for side in zip(*pairs))
 
-    allowed = max(alternative) - min(alternative)
-    if c.share_of_gain:
-        untuned = test_score(args, args.out / pairs[0][0]["directory"], JOBS[c.job].keys["base_model"])
-        allowed = c.share_of_gain * (untuned - alternative[0])
-
+    allowed = c.tolerance or max(alternative) - min(alternative)
     difference = statistics.mean(default) - statistics.mean(alternative)
     cells = (", ".join(f"{score:.4f}" for score in side) for side in (default, alternative))
     print(f"| {name} | {metric} | {' | '.join(cells)} | {difference:+.4f} | {allowed:.4f} |", flush=True)

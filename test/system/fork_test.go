@@ -205,6 +205,21 @@ func poisonedSpec(t *testing.T, set ...string) job.Spec {
 	return s
 }
 
+// Rounding to integers must not hide a value that is not finite.
+func TestAPoisonedRecordStopsAJobInIntegers_XLA(t *testing.T) {
+	testtool.Long(t)
+	t.Parallel()
+
+	be := backendtest.XLA(t)
+	if !be.AddsInOrder() {
+		t.Skipf("this test needs the CPU with AVX2 or NEON; the backend is %s", be.Why())
+	}
+
+	r := newRun(t, poisonedSpec(t, "int16=true"), 1, "")
+	r.Backend = be.Kind()
+	r.refused(t, "not finite", "the record data.jsonl:17 causes")
+}
+
 func TestAPoisonedRecordIsNamedAndSkipped(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()

@@ -108,7 +108,7 @@ func (m *meter) update() (string, error) {
 		all = append(all, devicestate.Device{Memory: d.Offload(), Programs: programs})
 	}
 
-	q, err := allreduce.NewQuantizer(allreduce.Q8, lanes)
+	q, err := allreduce.NewQuantizer(allreduce.Q10, lanes)
 	if err != nil {
 		return "", err
 	}

@@ -1,0 +1,63 @@
+package recipe
+
+import (
+	"strings"
+	"testing"
+
+	"carillon/job"
+)
+
+func TestInt16IsTheDefaultOnlyWhereItWasTested(t *testing.T) {
+	const recipe = "base_model: m\nmethod: lora\ndatasets: [{path: d.jsonl}]\n"
+	tested := Base{ModelType: "llama", Width: 576}
+
+	for _, tt := range []struct {
+		base Base
+		set  []string
+		want bool
+	}{
+		{base: tested, want: true},
+		{base: tested, set: []string{"method=prefix"}, want: true},
+		{base: tested, set: []string{"int16=false"}},
+		{base: tested, set: []string{"method=full"}},
+		{base: tested, set: []string{"method=feature", "task_type=seq_cls"}},
+		{base: tested, set: []string{"load_in_4bit=true"}},
+		{base: tested, set: []string{"mixed=true"}},
+		{base: Base{ModelType: "qwen3", Width: 1024}},
+		{base: Base{ModelType: "llama", Width: 4096}},
+		{base: Base{ModelType: "llama", Width: 64}},
+		{base: Base{ModelType: "qwen3", Width: 4096}, set: []string{"int16=true"}, want: true},
+	} {
+		r := with(t, recipeOf(t, recipe), tt.set...)
+		if got := resolved(t, r, Facts{Base: tt.base}).Int16; got != tt.want {
+			t.Errorf("%s of width %d with %s: int16 is %v", tt.base.ModelType, tt.base.Width, strings.Join(tt.set, " "), got)
+		}
+	}
+
+	identity := func(base Base) [32]byte {
+		s := resolved(t, recipeOf(t, recipe), Facts{Base: base})
+		return Identity(s, [32]byte{}, [32]byte{})
+	}
+	if identity(tested) == identity(Base{ModelType: "qwen3", Width: tested.Width}) {
+		t.Error("int16 is not part of the identity")
+	}
+
+	// A job and its forks keep the precision with which it began, whatever the default has become.
+	for _, began := range []Base{tested, {ModelType: "qwen3"}} {
+		r := recipeOf(t, recipe)
+		first := resolved(t, r, Facts{Base: began})
+		now := Base{ModelType: "llama", Width: 576}
+		if first.Int16 {
+			now.ModelType = "qwen3"
+		}
+
+		for kind, s := range map[string]job.Spec{
+			"resumed job": resolved(t, r, Facts{Base: now, Saved: &first}),
+			"fork":        resolved(t, r, Facts{Base: now, Parent: Parent{Spec: &first}}),
+		} {
+			if s.Int16 != first.Int16 {
+				t.Errorf("the %s of a job with int16 %v has %v", kind, first.Int16, s.Int16)
+			}
+		}
+	}
+}
