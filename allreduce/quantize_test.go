@@ -230,7 +230,7 @@ func reference(codec allreduce.Codec, b, e int, x, u float32) int32 {
 
 func TestSumLanesFollowsItsFormula(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		codec := rapid.SampledFrom([]allreduce.Codec{allreduce.Q8, allreduce.Q10, allreduce.Q12, allreduce.Q16, allreduce.Q32}).Draw(t, "codec")
+		codec := rapid.SampledFrom(codecs).Draw(t, "codec")
 		lanes := rapid.IntRange(1, 64).Draw(t, "lanes")
 		top := byte(rapid.IntRange(1, 254).Draw(t, "top"))
 		g := rapid.SliceOfN(anyFloat(top), 1, 2*allreduce.Block+9).Draw(t, "gradient")
@@ -357,7 +357,7 @@ func TestManyGoroutinesGiveTheSameBits(t *testing.T) {
 // before.
 func TestLanesAtOnceGiveTheSameBits(t *testing.T) {
 	const n = 3*allreduce.Block + 5
-	for _, codec := range []allreduce.Codec{allreduce.Q8, allreduce.Q10, allreduce.Q12, allreduce.Q16, allreduce.Q32} {
+	for _, codec := range codecs {
 		q := quantizer(t, codec, 3)
 		exps := make([]byte, allreduce.Blocks(n))
 

@@ -27,7 +27,8 @@ func (ordered) AttendBackward(q, k, v, visibility, y, statistics, dy *graph.Node
 	s := attentionSizes(q, k, window)
 	ofKeys := shapes.Make(dtypes.Float32, s.Rows, s.Heads, s.Keys, s.Width)
 
-	results, err := callKernel(kernels.AttentionGradient(s), []shapes.Shape{q.Shape(), ofKeys, ofKeys}, q, k, v, visibility, y, statistics, dy)
+	gradients := []shapes.Shape{q.Shape(), ofKeys, ofKeys}
+	results, err := callKernel(kernels.AttentionGradient(s), gradients, q, k, v, visibility, y, statistics, dy)
 	return results[0], results[1], results[2], err
 }
 

@@ -119,7 +119,8 @@ type roundingSums struct {
 	changed int     // the number of elements of d that are not 0
 }
 
-// compareRounding returns the sums of some elements. The explicit conversions prevent fused multiply-adds, so that all machines choose alike.
+// compareRounding returns the sums of some elements. The explicit conversions prevent fused multiply-adds, so that all machines
+// choose alike.
 func compareRounding(before, after, rounded []float32) (s roundingSums) {
 	for i, x := range after {
 		d := float64(x) - float64(before[i])

@@ -149,8 +149,9 @@ INLINE key_run next_run(const query_block *b, key_run previous) {
 	return r;
 }
 
-// FOR_EACH_RUN loops over the runs of a block.
-#define FOR_EACH_RUN(r, b) for (key_run r = next_run(b, (key_run){}); r.count > 0; r = next_run(b, r))
+INLINE key_run first_run(const query_block *b) {
+	return next_run(b, (key_run){});
+}
 
 // dot_keys sets to [keys, QUERIES] to the products of a run's rows of x [keys, width] and the columns of y [width, QUERIES].
 INLINE void dot_keys(float *to, const query_block *b, key_run r, const float *x, const float *y) {
@@ -182,7 +183,7 @@ INLINE vec visible_score(const query_block *b, long key, long j, const float *sc
 
 // score_keys computes the scores [keys, QUERIES] of all runs, and the largest of each query. q is [width, QUERIES].
 TARGET static void score_keys(const query_block *b, const float *q, float *scores, vec *largest) {
-	FOR_EACH_RUN (r, b) {
+	for (key_run r = first_run(b); r.count > 0; r = next_run(b, r)) {
 		dot_keys(scores, b, r, b->k, q);
 
 		for (long key = r.from; key < r.from + r.count; key++, scores += QUERIES) {
@@ -197,7 +198,7 @@ TARGET static void score_keys(const query_block *b, const float *q, float *score
 
 // weigh_values turns the scores into weights, adds them to sums, and adds the weighted values to y [width, QUERIES].
 TARGET static void weigh_values(const query_block *b, float *scores, const vec *largest, vec *sums, float *y) {
-	FOR_EACH_RUN (r, b) {
+	for (key_run r = first_run(b); r.count > 0; r = next_run(b, r)) {
 		for (long i = 0; i < r.count; i++) {
 			for (long j = 0; j < b->count; j += WIDTH) {
 				float *score = scores + i * QUERIES + j;
@@ -289,7 +290,7 @@ TARGET static void attend_block_backward(const query_block *b, float *dk, float 
 		}
 	}
 
-	FOR_EACH_RUN (r, b) {
+	for (key_run r = first_run(b); r.count > 0; r = next_run(b, r)) {
 		dot_keys(weights, b, r, b->k, q);
 		dot_keys(gradients, b, r, b->v, dy);
 		through_softmax(b, r, means, weights, gradients);

@@ -115,7 +115,7 @@ static void *out_of_memory(const frame *f) {
 		void *extensions;
 		const char *message;
 		int code;
-	} e = {sizeof e, NULL, "out of memory for a matrix product", RESOURCE_EXHAUSTED};
+	} e = {sizeof e, NULL, "out of memory for a kernel's scratch", RESOURCE_EXHAUSTED};
 	return f->api->functions[CREATE_ERROR](&e);
 }
 
@@ -131,5 +131,5 @@ void *carillon_run(const frame *f, work w, long threads) {
 	} else {
 		take_pieces(&(progress){.work = w});
 	}
-	return NULL;
+	return NULL; // NOLINT(clang-analyzer-unix.Malloc): the last user frees it.
 }

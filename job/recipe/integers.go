@@ -38,13 +38,16 @@ func integerKeys() []key {
 
 // chooseInt16 returns the default of int16. It is not announced with the other settings, because only a CPU uses it.
 func chooseInt16(r *resolver) (value any, reason string) {
+	if !trainsThroughFloats(r.spec) {
+		return nil, ""
+	}
 	if parent := r.facts.Parent.Spec; parent != nil {
 		return parent.Int16, ""
 	}
 
 	base := r.facts.Base
 	isTested := slices.Contains(int16ModelTypes, base.ModelType) && base.Width >= minInt16Width && base.Width <= maxInt16Width
-	if !isTested || !trainsThroughFloats(r.spec) || r.spec.Mixed {
+	if !isTested {
 		return nil, ""
 	}
 	return true, ""

@@ -22,7 +22,7 @@ func TestInt16IsTheDefaultOnlyWhereItWasTested(t *testing.T) {
 		{base: tested, set: []string{"method=full"}},
 		{base: tested, set: []string{"method=feature", "task_type=seq_cls"}},
 		{base: tested, set: []string{"load_in_4bit=true"}},
-		{base: tested, set: []string{"mixed=true"}},
+		{base: tested, set: []string{"mixed=true"}, want: true}, // That key may change when a job is resumed.
 		{base: Base{ModelType: "qwen3", Width: 1024}},
 		{base: Base{ModelType: "llama", Width: 4096}},
 		{base: Base{ModelType: "llama", Width: 64}},
@@ -40,6 +40,11 @@ func TestInt16IsTheDefaultOnlyWhereItWasTested(t *testing.T) {
 	}
 	if identity(tested) == identity(Base{ModelType: "qwen3", Width: tested.Width}) {
 		t.Error("int16 is not part of the identity")
+	}
+
+	parent := resolved(t, recipeOf(t, recipe), Facts{Base: tested})
+	if resolved(t, with(t, recipeOf(t, recipe), "load_in_4bit=true"), Facts{Base: tested, Parent: Parent{Spec: &parent}}).Int16 {
+		t.Error("a fork with quantized weights has int16")
 	}
 
 	// A job and its forks keep the precision with which it began, whatever the default has become.

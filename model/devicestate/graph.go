@@ -38,8 +38,8 @@ func flush(x *Node) *Node {
 	return Where(LessThan(Abs(x), Const(x.Graph(), float32(optim.Tiny))), ZerosLike(x), x)
 }
 
-// requantize mirrors allreduce.Quantizer.Requantize for a stochastic codec. exps is uint8 [blocks, 1], key is the uint32 [2] of an rng.Key, and
-// position says where the sum begins in its bucket.
+// requantize mirrors allreduce.Quantizer.Requantize for a stochastic codec. exps is uint8 [blocks, 1], key is the uint32 [2] of an
+// rng.Key, and position says where the sum begins in its bucket.
 func requantize(q allreduce.Quantizer, sum, exps, key, position *Node) (newSum, newExps *Node) {
 	values := toInt(sum)
 	e := toInt(exps)

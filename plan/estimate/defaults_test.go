@@ -247,6 +247,7 @@ func TestTheTableOfLinks(t *testing.T) {
 	}
 
 	const length = 2048
+	clusters := []steptime.Machines{{Count: 1}, {Count: 4, Link: 10e9}, {Count: 4, Link: 25e9}, {Count: 4, Link: 100e9}}
 	table := linksHead
 
 	for _, rows := range []int{32, 128, 512} {
@@ -255,7 +256,7 @@ func TestTheTableOfLinks(t *testing.T) {
 		for _, gpu := range []string{"A100-80GB", "H100"} {
 			table += fmt.Sprintf("| %s | %s |", gpu, humanize.Comma(int64(rows*length)))
 
-			for _, cluster := range []steptime.Machines{{Count: 1}, {Count: 4, Link: 10e9}, {Count: 4, Link: 25e9}, {Count: 4, Link: 100e9}} {
+			for _, cluster := range clusters {
 				m := machinesOf(t, cluster.Count, "8x"+gpu, 96)
 				m.Link = cmp.Or(cluster.Link, m.Link)
 				table += fmt.Sprintf(" %.0f |", float64(rows*length)/estimate(t, p, m).Step.Seconds()/1000)

@@ -57,7 +57,7 @@ func overheadSection(ctx context.Context, r *report, quick bool, gradient float6
 
 	r.printf("A step without its gradient: batch, scales, quantization, sum over NATS, AdamW, digest and metrics. LoRA with %d",
 		overheadSize)
-	r.printf("parameters, q8, %d lanes. Each node is a process, and all its threads count. Medians over %d windows of %d steps.\n",
+	r.printf("parameters, q12, %d lanes. Each node is a process, and all its threads count. Medians over %d windows of %d steps.\n",
 		overheadLanes, windows, overheadWindow)
 
 	rows := [][]string{{"nodes", "CPU ms per node per step", "ms per step", "relative to the gradient above"}}

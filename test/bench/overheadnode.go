@@ -104,7 +104,7 @@ func (n *node) config(id job.NodeID, steps int, data *shard.Set, l train.Links, 
 			AdamEpsilon:  1e-8,
 			MaxGradNorm:  1,
 		},
-		AllReduce: job.AllReduce{Compression: "q8", Algorithm: "auto"},
+		AllReduce: job.AllReduce{Compression: "q12", Algorithm: "auto"},
 	}
 
 	return train.Config{

@@ -108,7 +108,8 @@ func TestBesidePyTorch(t *testing.T) {
 	// Carillon has launch on the laptop, so its peers have their rendezvous and their lighthouse there. Carillon runs first,
 	// because it writes the job for them.
 	c.startCoordinatorsOfPyTorch()
-	carillon := program{name: "carillon-q12", isReproducible: true, start: func(job string) contender { return c.startCarillon(job, "q12") }}
+	byDefault := func(job string) contender { return c.startCarillon(job, "q12") }
+	carillon := program{name: "carillon-q12", isReproducible: true, start: byDefault}
 	programs := []program{
 		carillon,
 		{name: "ddp-float32", start: func(job string) contender { return c.startDDP(job, "float32") }},

@@ -17,13 +17,13 @@ func TestLanesDoNotChangeTheLoss(t *testing.T) {
 		task
 		set string
 	}{
-		"GPT-2":               {answers, "method=full"},
-		"Llama":               {answers.on(llama), "token_dropout=0.2 train_on_inputs=true"},
-		"prefix tuning":       {answers.on(llama), "method=prefix"},
-		"blockwise attention": {longAnswers, "num_epochs=0.4"},
-		"shared prompt":       {promptedAnswers, "method=prompt"},
-		"DPO":                 {preferences, "num_epochs=2"},
-		"T5":                  {targets, ""},
+		"GPT-2":         {answers, "method=full"},
+		"Llama":         {answers.on(llama), "token_dropout=0.2 train_on_inputs=true"},
+		"prefix tuning": {answers.on(llama), "method=prefix"},
+		"long rows":     {longAnswers, "num_epochs=0.4"},
+		"shared prompt": {promptedAnswers, "method=prompt"},
+		"DPO":           {preferences, "num_epochs=2"},
+		"T5":            {targets, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "GPT-2" {

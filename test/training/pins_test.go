@@ -33,7 +33,7 @@ const llama = `{"model_type": "llama", "architectures": ["LlamaForCausalLM"], "v
 // largeVocabulary makes the loss of 512 tokens run in two chunks.
 var largeVocabulary = strings.Replace(gpt2, `"vocab_size": 260`, `"vocab_size": 66000`, 1)
 
-// longContext has room for rows that get blockwise attention.
+// longContext has room for rows that get blockwise or fused attention.
 var longContext = strings.Replace(llama, `"max_position_embeddings": 64`, `"max_position_embeddings": 2048`, 1)
 
 // longAnswers have 100 to 500 tokens.

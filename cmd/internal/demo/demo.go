@@ -144,7 +144,7 @@ func (d *demo) choose(ctx context.Context) (*carillon.Plan, error) {
 }
 
 // assistantMemory is the total memory that the demo's processes need to train SmolLM2, in bytes.
-const assistantMemory = 6e9
+const assistantMemory = 8e9
 
 // checkAssistant returns an error that explains why the demo should not train the chat model, or nil if it should.
 func (d *demo) checkAssistant(kind string) error {
