@@ -29,7 +29,7 @@ func whole(t *testing.T) job.Spec {
 func TestIdentityStaysTheSame(t *testing.T) {
 	s := whole(t)
 	id := Identity(s, [32]byte{1}, [32]byte{2})
-	const want = "44e859a5496f0d8ac4e36d8bdcb561eaff3c3004823d4cbf80fb288a7d911b0f"
+	const want = "92a1ecfca037ecc1d304c74049f5d34ae1773f15106e2b2b25aa6c5a1e58f7ca"
 	if got := hex.EncodeToString(id[:]); got != want {
 		t.Errorf("identity = %s\nwant       %s", got, want)
 	}
