@@ -174,7 +174,7 @@ func TestBitsOfACodec(t *testing.T) {
 		lanes int
 		want  string
 	}{
-		{"q4", 8, `compression "q4" is not one of q8, q16, q32`},
+		{"q4", 8, `compression "q4" is not one of q8, q10, q12, q16, q32`},
 		{allreduce.Q8, 0, "lanes 0 is not within 1 to 4096"},
 		{allreduce.Q8, 5000, "lanes 5000 is not within 1 to 4096"},
 	} {
@@ -201,7 +201,7 @@ func anyFloat(top byte) *rapid.Generator[float32] {
 }
 
 // reference computes the formula of SumLanes for one value, with big numbers. The product
-// is exact, the addition is rounded once, to 24 bits (q8, q16) or 53 bits (q32), and values
+// is exact, the addition is rounded once, to 53 bits (q32) or else 24 bits, and values
 // below 2^-126 count as zero.
 func reference(codec allreduce.Codec, b, e int, x, u float32) int32 {
 	precision := uint(24)
