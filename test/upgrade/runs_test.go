@@ -350,8 +350,14 @@ func TestAnEarlierRunIsForked(t *testing.T) {
 	eachProject(t, func(t *testing.T, p *project) {
 		parent := p.openRun("lora")
 		_, said := p.run(onGo("train", "lora", "--fork", fmt.Sprint(parent.Steps), "--out", "fork")...)
-		if !strings.Contains(said, "other lanes and other bits") {
-			t.Errorf("the fork does not say that it has other bits:\n%s", said)
+
+		// A parent without a layout had padded lanes.
+		wantChange := "no change"
+		if before, _ := recipe.DecodeSpec(parent.Origin.Spec); before.Layout.IsZero() {
+			wantChange = "other padding"
+		}
+		if strings.Contains(said, "other lanes and other bits") != (wantChange == "other padding") {
+			t.Errorf("the fork has %s, and says:\n%s", wantChange, said)
 		}
 
 		// A fork without a change is the same job, so its examples continue in their order.
@@ -359,7 +365,7 @@ func TestAnEarlierRunIsForked(t *testing.T) {
 
 		fork := p.openRun("fork")
 		spec, _ := recipe.DecodeSpec(fork.Origin.Spec)
-		if change := fork.Lineage.Forks[0].Describe(); change != "other padding" || !spec.Fork.InheritsBest() {
+		if change := fork.Lineage.Forks[0].Describe(); change != wantChange || !spec.Fork.InheritsBest() {
 			t.Errorf("the fork has %s, and the parent's best checkpoint counts: %v", change, spec.Fork.InheritsBest())
 		}
 
