@@ -166,8 +166,8 @@ func addNearest(sum []int32, k int, g []float32) {
 	shift := uint32(k) << 23
 	lowest := lowestNormal(k)
 
-	for i := addNearestVectors(sum, shift, lowest, g); i < len(g); i++ {
-		if w := math.Float32bits(g[i]); w&exponentField > lowest {
+	for i, x := range g {
+		if w := math.Float32bits(x); w&exponentField > lowest {
 			sum[i] += floor(math.Float32frombits(w+shift) + 0.5)
 		}
 	}

@@ -63,17 +63,6 @@ func addNoisyVectors(sum []int32, shift, lowest uint32, g []float32, noise rng.K
 	return n
 }
 
-// addNearestVectors is addNoisyVectors for rounding to nearest.
-func addNearestVectors(sum []int32, shift, lowest uint32, g []float32) int {
-	n := len(g) &^ 7
-	if !useAVX2 || n == 0 {
-		return 0
-	}
-
-	addNearestAVX2(&sum[0], &g[0], n, &constants{shift: shift, lowest: lowest})
-	return n
-}
-
 // shiftNoisyVectors divides a prefix of sum by 2^shift, with stochastic rounding, and returns the length of the prefix.
 func shiftNoisyVectors(sum []int32, shift int, noise rng.Key, first uint64) int {
 	n := len(sum) &^ 7
@@ -168,11 +157,6 @@ func copyWithMaxAVX2(dst, src *float32, n int) uint32
 //
 //go:noescape
 func addNoisyAVX2(sum *int32, values *float32, n int, k *constants)
-
-// addNearestAVX2 requires n to be a positive multiple of 8.
-//
-//go:noescape
-func addNearestAVX2(sum *int32, values *float32, n int, k *constants)
 
 // addNoisyAVX512 requires n to be a positive multiple of 64.
 //

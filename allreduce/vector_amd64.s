@@ -58,43 +58,7 @@ DATA numbers<>+4(SB)/4, $0x846ca68b  // and its second
 DATA numbers<>+8(SB)/4, $0x7f800000  // exponent field of a float32
 DATA numbers<>+12(SB)/4, $0x33800000 // 2^-24
 DATA numbers<>+16(SB)/4, $8
-DATA numbers<>+20(SB)/4, $0x3f000000 // 1/2
-GLOBL numbers<>(SB), RODATA|NOPTR, $24
-
-// ADD_EIGHT scales the eight values at SI, adds Y11, rounds down, and adds the integers to those at DI. Then it moves on to the next
-// eight, and counts them off CX. Y6 is the shift, Y7 the lowest exponent field, and Y8 the mask of that field.
-#define ADD_EIGHT \
-	VMOVDQU    (SI), Y13      \
-	VPAND      Y8, Y13, Y14   \
-	VPCMPGTD   Y7, Y14, Y14   \
-	VPADDD     Y6, Y13, Y13   \
-	VADDPS     Y11, Y13, Y13  \
-	VROUNDPS   $9, Y13, Y13   \
-	VCVTTPS2DQ Y13, Y13       \
-	VPAND      Y14, Y13, Y13  \
-	VPADDD     (DI), Y13, Y13 \
-	VMOVDQU    Y13, (DI)      \
-	ADDQ       $32, SI        \
-	ADDQ       $32, DI        \
-	SUBQ       $8, CX
-
-// func addNearestAVX2(sum *int32, values *float32, n int, k *constants)
-TEXT ·addNearestAVX2(SB), NOSPLIT, $0-32
-	MOVQ         sum+0(FP), DI
-	MOVQ         values+8(FP), SI
-	MOVQ         n+16(FP), CX
-	MOVQ         k+24(FP), AX
-	VPBROADCASTD constants_shift(AX), Y6
-	VPBROADCASTD constants_lowest(AX), Y7
-	VPBROADCASTD numbers<>+8(SB), Y8
-	VPBROADCASTD numbers<>+20(SB), Y11
-
-roundEight:
-	PREFETCHT0 2048(SI)
-	ADD_EIGHT
-	JNZ        roundEight
-	VZEROUPPER
-	RET
+GLOBL numbers<>(SB), RODATA|NOPTR, $20
 
 // func addNoisyAVX2(sum *int32, values *float32, n int, k *constants)
 TEXT ·addNoisyAVX2(SB), NOSPLIT, $0-32
@@ -110,10 +74,22 @@ TEXT ·addNoisyAVX2(SB), NOSPLIT, $0-32
 addEight:
 	PREFETCHT0 2048(SI) // this lane's next blocks: the processor does not foresee that many streams
 	NOISE
+	VMOVDQU    (SI), Y13
+	VPAND      Y8, Y13, Y14
+	VPCMPGTD   Y7, Y14, Y14 // which values count
+	VPADDD     Y6, Y13, Y13 // x * 2^k
 	VPSRLD     $8, Y11, Y11
 	VCVTDQ2PS  Y11, Y11
 	VMULPS     Y9, Y11, Y11 // u
-	ADD_EIGHT
+	VADDPS     Y11, Y13, Y13
+	VROUNDPS   $9, Y13, Y13 // down
+	VCVTTPS2DQ Y13, Y13
+	VPAND      Y14, Y13, Y13
+	VPADDD     (DI), Y13, Y13
+	VMOVDQU    Y13, (DI)
+	ADDQ       $32, SI
+	ADDQ       $32, DI
+	SUBQ       $8, CX
 	JNZ        addEight
 	VZEROUPPER
 	RET

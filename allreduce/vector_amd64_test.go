@@ -55,7 +55,6 @@ func TestVectorsGiveThePlainBits(t *testing.T) {
 			added[i] = slices.Clone(start)
 			shifted[i] = slices.Clone(start)
 			addNoisy(added[i], 8-1+126-e, g, noise, first)
-			addNearest(added[i], 16-1+126-e, g)
 			shiftNoisy(shifted[i], shift, noise, first)
 			top[i] = maxExponent(raw)
 			low[i], high[i] = extremes(start)

@@ -11,8 +11,6 @@ import (
 
 func addNoisyVectors([]int32, uint32, uint32, []float32, rng.Key, uint64) int { return 0 }
 
-func addNearestVectors([]int32, uint32, uint32, []float32) int { return 0 }
-
 func shiftNoisyVectors([]int32, int, rng.Key, uint64) int { return 0 }
 
 func maxMagnitudeVectors([]float32) (top uint32, n int) { return 0, 0 }
