@@ -67,15 +67,18 @@ func writeFullModel(dir, baseDir string, settings Settings, tensors []safetensor
 		copy(dst, data[t.Name])
 		return nil
 	}
-	write := func(tmp string) error { return writeModel(tmp, infos, maxSize, fill) }
 
 	u := update{tensors: infos, value: fill, baseDir: baseDir, baseBits: settings.BaseBits, fromZero: settings.ReinitWeights}
-	out.Precision = choosePrecision(u, storedTypes(infos), true)
+	write := func(tmp string) (err error) {
+		out.Precision, err = u.write(tmp, maxSize, storedChoice(infos, true))
+		return err
+	}
+
 	out.SHA256, err = publishModel(dir, baseDir, config, settings, write, nil)
 	return out, err
 }
 
-// publishModel creates a model directory. It calls write for the weights, and adds the configuration and the base
+// publishModel creates a model directory. It writes the configuration, calls write for the weights, and adds the base
 // model's other files. finish, if not nil, may then add more.
 func publishModel(
 	dir, baseDir string, config []byte, settings Settings, write, finish func(tmp string) error,
@@ -85,10 +88,10 @@ func publishModel(
 	}
 
 	err = exportdir.Write(dir, exportdir.Model, func(tmp string) error {
-		if err := write(tmp); err != nil {
+		if err := os.WriteFile(filepath.Join(tmp, configFile), config, 0o644); err != nil {
 			return err
 		}
-		if err := os.WriteFile(filepath.Join(tmp, configFile), config, 0o644); err != nil {
+		if err := write(tmp); err != nil {
 			return err
 		}
 
@@ -130,10 +133,11 @@ func publishModel(
 }
 
 // writeModel writes the weights of a model to one file, or to several of at most maxSize bytes with an index. value
-// fills dst with a tensor's values.
+// fills dst with a tensor's values. If that fails, writeModel removes its files.
 func writeModel(dir string, infos []safetensors.Info, maxSize int64, value func(t safetensors.Info, dst []float32) error) error {
 	shards, total := splitShards(infos, maxSize)
 	fileOf := map[string]string{}
+	var paths []string
 
 	for i, shard := range shards {
 		name := safetensors.SingleFile
@@ -141,8 +145,11 @@ func writeModel(dir string, infos []safetensors.Info, maxSize int64, value func(
 			name = shardFile(i, len(shards))
 		}
 
-		err := writeFile(filepath.Join(dir, name), func(w io.Writer) error { return safetensors.WriteEach(w, shard, value) })
-		if err != nil {
+		paths = append(paths, filepath.Join(dir, name))
+		if err := writeFile(paths[i], func(w io.Writer) error { return safetensors.WriteEach(w, shard, value) }); err != nil {
+			for _, path := range paths {
+				_ = os.Remove(path) // The last may not exist.
+			}
 			return err
 		}
 

@@ -182,7 +182,6 @@ func (s *scaler) writeBetween(dir, baseDir, resultDir string, u update, o MergeO
 		return !t.DType.Float() || traits.UnusedAs(t.Name).Kept
 	})
 	infos = append(infos, keptTensors(result, traits)...)
-	savedAs := dtypeName(infos)
 
 	u.tensors = infos
 	u.value = func(t safetensors.Info, dst []float32) error {
@@ -196,25 +195,23 @@ func (s *scaler) writeBetween(dir, baseDir, resultDir string, u update, o MergeO
 		return s.apply(dst, t.Name, base, inBase)
 	}
 
-	// With a scale of 1, the weights are only copied.
 	switch {
-	case o.GGUF:
-		out.Precision = choosePrecision(u, ggufTypes(o.Dtype), o.Dtype != "")
+	case !o.GGUF && s.scale == 1: // The weights are only copied.
+		err = writeModel(dir, infos, shardSize, u.value)
+
+	case !o.GGUF:
+		out.Precision, err = u.write(dir, shardSize, storedChoice(infos, false))
+
+	default:
 		if s.scale != 1 {
 			setFloat32(infos)
+			if err := markFloat32(dir); err != nil {
+				return out, err
+			}
 		}
-	case s.scale != 1:
-		out.Precision = choosePrecision(u, storedTypes(infos), false)
-		out.Precision.widen(infos)
+		out.Precision, err = u.write(dir, shardSize, ggufChoice(o.Dtype))
 	}
-
-	if dtypeName(infos) != savedAs {
-		if err := markFloat32(dir); err != nil {
-			return out, err
-		}
-	}
-
-	return out, writeModel(dir, infos, shardSize, u.value)
+	return out, err
 }
 
 // counterpart returns the base model's name for a fine-tuned tensor, or "" for a new head or pooler.

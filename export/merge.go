@@ -134,13 +134,11 @@ func mergeWeights(dir, baseDir string, settings Settings, trained []safetensors.
 	}
 
 	u := update{tensors: infos, value: m.value, baseDir: baseDir, baseBits: settings.BaseBits}
+	choice := storedChoice(infos, named != "")
 	var finish func(tmp string) error
 	if settings.gguf {
-		out.Precision = choosePrecision(u, ggufTypes(named), named != "")
+		choice = ggufChoice(named)
 		finish = out.withGGUF(dir)
-	} else {
-		out.Precision = choosePrecision(u, storedTypes(infos), named != "")
-		out.Precision.widen(infos)
 	}
 
 	settings.SaveDtype = dtypeName(infos)
@@ -149,8 +147,8 @@ func mergeWeights(dir, baseDir string, settings Settings, trained []safetensors.
 		return out, err
 	}
 
-	write := func(tmp string) error {
-		if err := writeModel(tmp, infos, maxSize, m.value); err != nil {
+	write := func(tmp string) (err error) {
+		if out.Precision, err = u.write(tmp, maxSize, choice); err != nil {
 			return err
 		}
 		return m.checkUsed()

@@ -1,7 +1,9 @@
 package export
 
 import (
+	"errors"
 	"fmt"
+	"runtime/debug"
 	"slices"
 
 	"carillon/export/gguf"
@@ -50,13 +52,6 @@ func (p Precision) Warning() string {
 		p.Dtype, 100*p.Lost)
 }
 
-// widen makes the tensors float32 if their own types were not chosen.
-func (p Precision) widen(infos []safetensors.Info) {
-	if !p.Named && (p.Rejected != "" || p.Unmeasured != nil) {
-		setFloat32(infos)
-	}
-}
-
 func setFloat32(infos []safetensors.Info) {
 	for i, t := range infos {
 		if !t.IsVerbatim() {
@@ -103,24 +98,77 @@ func ggufTypes(named string) (types []weightType) {
 	return types
 }
 
-// choosePrecision returns the first of the types that keeps enough of the update. The last must be exact. If the user has named
-// the first type, that is returned in any case.
-func choosePrecision(u update, types []weightType, named bool) Precision {
-	if named {
+// A typeChoice says among which types an export chooses.
+type typeChoice struct {
+	types []weightType // from the smallest; the last must be exact
+	named bool         // the user has named the first type, so it is chosen in any case
+
+	// ofTensors says that the first type is the one in which the tensors are written, as opposed to that of a later conversion.
+	ofTensors bool
+}
+
+// storedChoice is the choice between the types that the tensors have and float32.
+func storedChoice(infos []safetensors.Info, named bool) typeChoice {
+	return typeChoice{types: storedTypes(infos), named: named, ofTensors: true}
+}
+
+// ggufChoice is the choice of a GGUF file's type. named may be "".
+func ggufChoice(named string) typeChoice {
+	return typeChoice{types: ggufTypes(named), named: named != ""}
+}
+
+// errTypeRejected ends the writing of weights whose type loses too much.
+var errTypeRejected = errors.New("the type of the weights loses too much")
+
+// write writes the weights to dir, which has their config.json, and returns the first type that keeps enough of the update. It
+// measures the tensors as they are written, so that each is computed once. If their own type loses too much, it starts over in
+// float32.
+func (u update) write(dir string, maxSize int64, choice typeChoice) (p Precision, err error) {
+	types := choice.types
+	if choice.named {
 		types = types[:1]
 	}
 	if types[0].round == nil {
-		return Precision{Dtype: types[0].name, Named: named}
+		return Precision{Dtype: types[0].name, Named: choice.named}, writeModel(dir, u.tensors, maxSize, u.value)
 	}
 
-	lost, err := u.lostIn(types)
-	if err != nil {
-		return Precision{Dtype: types[len(types)-1].name, Named: named, Unmeasured: err}
+	m := u.newMeter(types)
+	defer func() { err = errors.Join(err, m.close()) }()
+
+	err = writeModel(dir, u.tensors, maxSize, func(t safetensors.Info, dst []float32) error {
+		if err := u.value(t, dst); err != nil {
+			return err
+		}
+
+		m.add(t, dst)
+		if choice.ofTensors && !choice.named && m.rejectsFirstType() {
+			return errTypeRejected
+		}
+		return nil
+	})
+
+	p = m.precision(choice.named)
+	if !errors.Is(err, errTypeRejected) {
+		return p, err
 	}
 
-	p := Precision{Dtype: types[0].name, Named: named, Lost: lost[0]}
-	for i := 1; i < len(types) && p.Lost > maxLost; i++ {
-		p = Precision{Dtype: types[i].name, Lost: lost[i], Rejected: p.Dtype, RejectedLost: p.Lost}
+	debug.FreeOSMemory() // The second attempt allocates a buffer as large as the first one's.
+	setFloat32(u.tensors)
+	if err := markFloat32(dir); err != nil {
+		return p, err
+	}
+	return p, writeModel(dir, u.tensors, maxSize, u.value)
+}
+
+// precision returns the first of the meter's types that keeps enough of what it has measured.
+func (m *meter) precision(named bool) Precision {
+	if m.err != nil {
+		return Precision{Dtype: m.types[len(m.types)-1].name, Named: named, Unmeasured: m.err}
+	}
+
+	p := Precision{Dtype: m.types[0].name, Named: named, Lost: m.tallies[0].lost()}
+	for i := 1; i < len(m.types) && p.Lost > maxLost; i++ {
+		p = Precision{Dtype: m.types[i].name, Lost: m.tallies[i].lost(), Rejected: p.Dtype, RejectedLost: p.Lost}
 	}
 	return p
 }

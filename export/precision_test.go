@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"carillon/internal/safetensors"
+	"carillon/internal/testtool"
 	"carillon/job"
 )
 
@@ -121,7 +122,7 @@ func TestTheSmallestGGUFTypeThatKeepsTheUpdateIsChosen(t *testing.T) {
 	updateOf := func(tensors []safetensors.Tensor) update {
 		u := update{baseDir: base}
 		for _, x := range tensors {
-			u.tensors = append(u.tensors, safetensors.Info{Name: x.Name, Shape: x.Shape})
+			u.tensors = append(u.tensors, safetensors.Info{Name: x.Name, Shape: x.Shape, DType: safetensors.F32})
 		}
 		u.value = func(info safetensors.Info, dst []float32) error {
 			copy(dst, tensors[slices.IndexFunc(tensors, func(x safetensors.Tensor) bool { return x.Name == info.Name })].Data)
@@ -130,27 +131,78 @@ func TestTheSmallestGGUFTypeThatKeepsTheUpdateIsChosen(t *testing.T) {
 		return u
 	}
 
+	choose := func(u update, named string) Precision {
+		p, err := u.write(t.TempDir(), shardSize, ggufChoice(named))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return p
+	}
+
 	for share, want := range map[float32]string{0.5: "q8_0", 0.005: "f16", 0.0001: "f32"} {
-		if p := choosePrecision(updateOf(moved(t, base, "", share)), ggufTypes(""), false); p.Dtype != want || p.Warning() != "" {
+		if p := choose(updateOf(moved(t, base, "", share)), ""); p.Dtype != want || p.Warning() != "" {
 			t.Errorf("an update of %g: %+v, want %s", share, p, want)
 		}
 	}
 
 	small := updateOf(moved(t, base, "", 0.005))
-	if p := choosePrecision(small, ggufTypes("q8_0"), true); p.Dtype != "q8_0" || p.Warning() == "" {
+	if p := choose(small, "q8_0"); p.Dtype != "q8_0" || p.Warning() == "" {
 		t.Errorf("a named type that loses the update: %+v", p)
 	}
 
 	// One tensor with a large change does not hide what the others lose.
 	mixed := updateOf(append(moved(t, base, "proj.weight", 0.005), moved(t, base, "model.norm.weight", 100)...))
-	if p := choosePrecision(mixed, ggufTypes(""), false); p.Dtype != "f16" {
+	if p := choose(mixed, ""); p.Dtype != "f16" {
 		t.Errorf("with one large change: %+v, want f16", p)
 	}
 
 	small.baseDir = ""
-	if p := choosePrecision(small, ggufTypes(""), false); p.Dtype != "f32" || !errors.Is(p.Unmeasured, errBaseUnknown) {
+	if p := choose(small, ""); p.Dtype != "f32" || !errors.Is(p.Unmeasured, errBaseUnknown) {
 		t.Errorf("without the base model: %+v, want f32", p)
 	}
+}
+
+// The type may be rejected by the first tensors or only by the last, when several files of it are written already.
+func TestARejectedTypeLeavesNoFile(t *testing.T) {
+	base := modelDir("llama-bf16")
+	for _, suffix := range []string{"proj.weight", "model.norm.weight"} {
+		dir := filepath.Join(t.TempDir(), "out")
+		exact := filepath.Join(t.TempDir(), "exact")
+		settings := Settings{Method: "full", UnfrozenParameters: []string{suffix}}
+		trained := moved(t, base, suffix, 0.001)
+
+		out, err := mergeWeights(dir, base, settings, trained, 20_000, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		settings.SaveDtype = "float32"
+		want, err := mergeWeights(exact, base, settings, trained, 20_000, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		checkStoredAs(t, dir, "float32")
+		if p := out.Precision; p.Rejected != "bfloat16" || p.RejectedLost <= maxLost {
+			t.Errorf("%s: %+v, want bfloat16 to be rejected", suffix, p)
+		}
+		if names := testtool.NamesIn(t, dir); out.SHA256 != want.SHA256 || !slices.Equal(names, testtool.NamesIn(t, exact)) {
+			t.Errorf("%s: the files %q are not those of an export in float32", suffix, names)
+		}
+	}
+}
+
+func TestAValueBeyondFloat16IsWrittenInFloat32(t *testing.T) {
+	dir := t.TempDir()
+	if _, err := FullModel(dir+"/base", modelDir("llama"), Settings{SaveDtype: "float16"}, moved(t, modelDir("llama"), "", 0)); err != nil {
+		t.Fatal(err)
+	}
+
+	trained := moved(t, dir+"/base", "layers.0.input_layernorm.weight", 0.5)
+	trained[0].Data[0] = 1e5
+	if _, err := mergeWeights(dir+"/out", dir+"/base", Settings{Method: "bitfit"}, trained, shardSize, nil); err != nil {
+		t.Fatal(err)
+	}
+	checkStoredAs(t, dir+"/out", "float32")
 }
 
 func TestAFailedConversionKeepsTheEarlierExport(t *testing.T) {

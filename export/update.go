@@ -2,9 +2,8 @@ package export
 
 import (
 	"errors"
+	"math"
 	"runtime"
-	"runtime/debug"
-	"slices"
 	"sync"
 
 	"carillon/internal/parallel"
@@ -27,47 +26,53 @@ var errBaseUnknown = errors.New("the model that it was trained from is unknown, 
 // chunkSize is the number of values that are compared at a time. It is a multiple of the block size of every quantization.
 const chunkSize = 1 << 14
 
-// lostIn estimates, for each type, the share of the update that rounding to it loses. It holds one tensor at a time.
-func (u update) lostIn(types []weightType) (lost []float64, err error) {
-	defer debug.FreeOSMemory() // The caller allocates a buffer of the same size next.
+// A meter estimates, for each of some types, the share of an update that rounding to it loses. It is shown one tensor at a time.
+type meter struct {
+	base    startingWeights
+	types   []weightType
+	tallies []tally // one for each type
+	unseen  int     // the number of elements that are still to be shown
+	err     error   // why the loss cannot be measured
+}
 
-	base, err := u.openBase()
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, base.close()) }()
-
-	tallies := make([]tally, len(types))
-	var trained []float32
+// newMeter returns a meter that must be closed.
+func (u update) newMeter(types []weightType) *meter {
+	m := &meter{types: types, tallies: make([]tally, len(types))}
+	m.base, m.err = u.openBase()
 
 	for _, t := range u.tensors {
-		readBefore, err := base.reader(t)
-		if err != nil {
-			return nil, err
-		}
-		if readBefore == nil {
-			continue
-		}
-
-		trained = slices.Grow(trained[:0], t.Size())[:t.Size()]
-		if err := u.value(t, trained); err != nil {
-			return nil, err
-		}
-
-		sums, err := roundingOf(t, trained, readBefore, types)
-		if err != nil {
-			return nil, err
-		}
-
-		for i := range tallies {
-			tallies[i].add(sums[i])
+		if !t.IsVerbatim() {
+			m.unseen += t.Size()
 		}
 	}
+	return m
+}
 
-	for _, t := range tallies {
-		lost = append(lost, t.lost())
+func (m *meter) close() error { return m.base.close() }
+
+// add measures the trained values of a tensor.
+func (m *meter) add(t safetensors.Info, trained []float32) {
+	m.unseen -= t.Size()
+	if m.err != nil {
+		return
 	}
-	return lost, nil
+
+	readBefore, err := m.base.reader(t)
+	if readBefore == nil {
+		m.err = err
+		return
+	}
+
+	var sums []roundingSums
+	sums, m.err = roundingOf(t, trained, readBefore, m.types)
+	for i := range m.tallies {
+		m.tallies[i].add(sums[i])
+	}
+}
+
+// rejectsFirstType reports whether the first type will not be chosen, whatever the unseen tensors hold.
+func (m *meter) rejectsFirstType() bool {
+	return m.err != nil || m.tallies[0].leastLost(m.unseen) > maxLost
 }
 
 // chunkBuffers holds memory for a chunk's starting values and for its rounded ones.
@@ -175,6 +180,15 @@ func (t tally) lost() float64 {
 	return max(t.whole.lost(), t.weighted/float64(max(t.whole.changed, 1)))
 }
 
+// leastLost returns a lower bound of what lost will return once some more elements have been added.
+func (t tally) leastLost(more int) float64 {
+	hasOverflowed := math.IsInf(t.whole.noise, 0)
+	if more == 0 || hasOverflowed {
+		return t.lost()
+	}
+	return t.weighted / float64(t.whole.changed+more)
+}
+
 // startingWeights are the weights that training has started from.
 type startingWeights struct {
 	frozenBase
@@ -203,12 +217,9 @@ func (w startingWeights) close() error {
 	return w.files.Close()
 }
 
-// reader returns a function that reads the starting values of a tensor, from the element at. It returns nil for a tensor that is
-// only copied, and for a new head, whose rounding error is tiny beside its values.
+// reader returns a function that reads the starting values of a tensor, from the element at. It returns nil for a new head,
+// whose rounding error is tiny beside its values.
 func (w startingWeights) reader(t safetensors.Info) (func(at int, dst []float32) error, error) {
-	if t.IsVerbatim() {
-		return nil, nil
-	}
 	if w.files == nil {
 		return func(_ int, dst []float32) error {
 			clear(dst)

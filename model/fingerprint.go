@@ -70,7 +70,7 @@ func (t testBatch) hashGradients(shapes []layout.Shape, workers int) (sum [sha25
 	sums := make([][]byte, len(shapes)+len(samplings))
 	err = parallel.Each(len(sums), workers, func(i int) (err error) {
 		if i < len(shapes) {
-			sums[i], err = t.hashGradient(shapes[i])
+			sums[i], err = t.hashGradient(shapes[i], sha256.New())
 		} else {
 			sums[i], err = t.session.hashSampling(samplings[i-len(shapes)])
 		}
@@ -92,7 +92,7 @@ func (t testBatch) hashGradients(shapes []layout.Shape, workers int) (sum [sha25
 
 // hashGradient hashes the gradient and the loss of a batch. It runs each distinct program once, and skips the
 // blocks that repeat a program.
-func (t testBatch) hashGradient(shape layout.Shape) ([]byte, error) {
+func (t testBatch) hashGradient(shape layout.Shape, h hash.Hash) ([]byte, error) {
 	s := t.session
 	in := t.input(shape)
 	if err := s.checkInput(in); err != nil {
@@ -107,7 +107,6 @@ func (t testBatch) hashGradient(shape layout.Shape) ([]byte, error) {
 		return nil, errors.Join(err, b.Close())
 	}
 
-	h := sha256.New()
 	err = t.writeBackward(h, b)
 	writeFloats(h, []float32{b.loss})
 	return h.Sum(nil), errors.Join(err, b.Close())

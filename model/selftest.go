@@ -5,6 +5,7 @@ import (
 	"runtime"
 
 	"github.com/gomlx/compute"
+	"github.com/zeebo/xxh3"
 
 	"carillon/backend"
 	"carillon/job/layout"
@@ -25,7 +26,7 @@ func (s *Session) SelfTest(shape layout.Shape, seed uint64) (hash []byte, err er
 	previous := s.swapWeights(weights)
 	defer s.swapWeights(previous)
 
-	return testBatch{session: s, key: key}.hashGradient(shape)
+	return testBatch{session: s, key: key}.hashGradient(shape, xxh3.New())
 }
 
 // swapWeights makes the programs read other buffers as their trainable parameters.
@@ -38,6 +39,10 @@ func (s *Session) swapWeights(weights []compute.Buffer) (previous []compute.Buff
 	return previous
 }
 
+// testWeightsPeriod is the distance at which the test's weights repeat, since copying is faster than drawing. It is a prime, so that
+// the rows of a matrix differ.
+const testWeightsPeriod = 65537
+
 // testWeights returns a buffer of random numbers for each pack (each device buffer of trainable parameters). All are
 // made from the start of one host vector, so the test needs only the host memory of the largest pack. The caller
 // must call free, even after an error.
@@ -48,7 +53,10 @@ func (t *trainables) testWeights(key rng.Key) (weights []compute.Buffer, free fu
 	}
 
 	test := &trainables{model: t.model, task: t.task, decls: t.decls, flat: alignedVector(size), half: &bf16Weights{}}
-	perturb(test.flat, key)
+	perturb(test.flat[:min(size, testWeightsPeriod)], key)
+	for at := testWeightsPeriod; at < size; at += testWeightsPeriod {
+		copy(test.flat[at:], test.flat[:testWeightsPeriod])
+	}
 
 	var pin runtime.Pinner
 	pin.Pin(&test.flat[0])

@@ -49,7 +49,15 @@ func Write(out string, kind Kind, fill func(dir string) error) error {
 		if err := fill(dir); err != nil {
 			return err
 		}
-		if err := Record(dir); err != nil {
+
+		// The disk stores the weights while the processor hashes them. ReplaceDir then has only the record left to sync.
+		synced := make(chan error, 1)
+		go func() { synced <- durable.SyncAll(dir) }()
+		files, err := HashExport(dir)
+		if err := errors.Join(err, <-synced); err != nil {
+			return err
+		}
+		if err := writeRecord(dir, files); err != nil {
 			return err
 		}
 

@@ -37,6 +37,10 @@ func Record(dir string) error {
 		return err
 	}
 
+	return writeRecord(dir, files)
+}
+
+func writeRecord(dir string, files map[string]string) error {
 	r := record{Version: RecordVersion, Files: files, NoProbes: "the export has not run the model"}
 	return durable.WriteJSON(filepath.Join(dir, hub.ReferenceFile), r, 0o644)
 }

@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"carillon/internal/floatbytes"
+	"carillon/internal/parallel"
 )
 
 // float32s converts a tensor's elements to float32, exactly.
@@ -22,21 +23,41 @@ func (t Info) float32s(dst []float32) error {
 		return err
 	}
 
-	switch t.DType {
-	case F32:
-		floatbytes.Get(dst, t.data)
-	case F16:
-		for i := range dst {
-			dst[i] = FromFloat16(binary.LittleEndian.Uint16(t.data[2*i:]))
-		}
-	case BF16:
-		for i := range dst {
-			dst[i] = math.Float32frombits(uint32(binary.LittleEndian.Uint16(t.data[2*i:])) << 16)
-		}
-	default:
+	widen, ok := widenFrom[t.DType]
+	if !ok {
 		return fmt.Errorf("tensor %q is of type %s: expected F32, F16 or BF16", t.Name, t.DType)
 	}
+
+	size := int(sizes[t.DType])
+	parallel.Chunks(len(dst), valuesPerCore, func(from, to int) { widen(dst[from:to], t.data[from*size:to*size]) })
 	return nil
+}
+
+// valuesPerCore is the number of values that a core converts at a time.
+const valuesPerCore = 1 << 16
+
+// widenFrom has the functions that convert the bytes of each type to float32.
+var widenFrom = map[DType]func(dst []float32, src []byte){F32: floatbytes.Get[float32], F16: widenFloat16, BF16: widenBFloat16}
+
+func widenFloat16(dst []float32, src []byte) {
+	for i := range dst {
+		dst[i] = FromFloat16(binary.LittleEndian.Uint16(src[2*i:]))
+	}
+}
+
+// widenBFloat16 takes four values from each word that it reads, which saves most of the bounds checks.
+func widenBFloat16(dst []float32, src []byte) {
+	for ; len(dst) >= 4 && len(src) >= 8; dst, src = dst[4:], src[8:] {
+		word := binary.LittleEndian.Uint64(src)
+		dst[0] = math.Float32frombits(uint32(word) << 16)
+		dst[1] = math.Float32frombits(uint32(word>>16) << 16)
+		dst[2] = math.Float32frombits(uint32(word>>32) << 16)
+		dst[3] = math.Float32frombits(uint32(word>>48) << 16)
+	}
+
+	for i := range dst {
+		dst[i] = math.Float32frombits(uint32(binary.LittleEndian.Uint16(src[2*i:])) << 16)
+	}
 }
 
 // float32sFrom converts len(dst) of a tensor's elements, from the element at.
