@@ -282,11 +282,15 @@ INLINE block next_block(const product *p, block b, block size, long from, long t
 	return b;
 }
 
-// multiply_row computes WIDTH columns for one row of a, if they lie in memory as rows. This is a step of
+// multiply_few computes WIDTH columns for all rows of a, if they lie in memory as rows. This is a step of
 // generation, which is as fast as b can be read, so nothing is copied.
-INLINE void multiply_row(const product *p, long n) {
+INLINE void multiply_few(const int rows, const product *p, long n) {
 	const float *b = p->b + n * p->bn;
-	vec s = broadcast(0);
+	vec s[ROWS];
+	UNROLL
+	for (int r = 0; r < rows; r++) {
+		s[r] = broadcast(0);
+	}
 
 	for (long k = 0; k < p->k; k += 4) {
 		UNROLL
@@ -296,13 +300,31 @@ INLINE void multiply_row(const product *p, long n) {
 
 		vec x[4];
 		transpose(x, b + k, p->bn);
-		UNROLL
-		for (int i = 0; i < 4; i++) {
-			s = fused(broadcast(p->a[k + i]), x[i], s);
+		FOR_EACH_SUM (i, 4, r, rows) {
+			s[r] = fused(broadcast(p->a[r * p->am + k + i]), x[i], s[r]);
 		}
 	}
 
-	store(p->c + n, s, WIDTH);
+	UNROLL
+	for (int r = 0; r < rows; r++) {
+		store(p->c + r * p->n + n, s[r], WIDTH);
+	}
+}
+
+// multiply_any_few calls the version of multiply_few that was compiled for the number of rows.
+TARGET static void multiply_any_few(const product *p, long n) {
+#define FEW(R)                 \
+	case R:                    \
+		multiply_few(R, p, n); \
+		break;
+	switch (p->m) {
+		FEW(1)
+		FEW(2)
+		FEW(3)
+		FEW(4)
+		FEW(5)
+		FEW(6)
+	}
 }
 
 // multiply_swapped computes columns [from, to) of c as cᵀ = bᵀ·aᵀ, if they lie in memory as rows. It copies a into panels instead of b,
@@ -360,9 +382,9 @@ TARGET static void multiply_swapped(const product *p, long from, long to, float 
 
 // multiply computes columns [from, to) of c.
 TARGET static void multiply(const product *p, long from, long to, float *scratch) {
-	if (p->m == 1 && p->bn != 1 && p->k % 4 == 0) {
+	if (p->m <= ROWS && p->ak == 1 && p->bn != 1 && p->k % 4 == 0) {
 		for (; from + WIDTH <= to; from += WIDTH) {
-			multiply_row(p, from);
+			multiply_any_few(p, from);
 		}
 	}
 
