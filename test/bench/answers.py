@@ -22,8 +22,9 @@ tokenizer = t.AutoTokenizer.from_pretrained(name, revision=revision)
 keys = dict(per_device_train_batch_size=len(job["steps"][0]) * spec.get("num_generations", 1), num_train_epochs=1,
             learning_rate=spec["learning_rate"], lr_scheduler_type=spec["lr_scheduler"], warmup_steps=spec["warmup_ratio"],
             gradient_checkpointing=False, bf16=False, use_cpu=True, save_strategy="no", report_to=[], disable_tqdm=True)
-both = dict(processing_class=tokenizer, callbacks=[StepLines()],
-            peft_config=peft.LoraConfig(r=spec["lora"]["r"], lora_alpha=spec["lora"]["lora_alpha"], target_modules="all-linear"))
+both = dict(processing_class=tokenizer, callbacks=[StepLines()])
+if spec["method"] == "lora":
+    both["peft_config"] = peft.LoraConfig(r=spec["lora"]["r"], lora_alpha=spec["lora"]["lora_alpha"], target_modules="all-linear")
 
 
 def reward(prompts, completions, completion_ids, **_):

@@ -14,6 +14,7 @@ import json
 import re
 import resource
 import shutil
+import signal
 import socket
 import statistics
 import subprocess
@@ -181,12 +182,32 @@ def save_state(model: Any, optimizer: Any) -> None:
     torch.save(optimizer.state_dict(), OUT / "state/optimizer.pt")
 
 
-def fresh_run(method: str, steps: int, *settings: str) -> Path:
+def fresh_run(method: str, steps: int, *settings: str) -> list[object]:
+    """Returns the arguments that train a new run in OUT/fresh."""
     shutil.rmtree(OUT / "fresh", ignore_errors=True)
     keys = (f"method={method}", f"max_steps={steps}", "batch_size=8", "val_set_size=0", "pooling=none", *settings)
     data = written("news.jsonl", news()[:400])
-    carillon("train", data, "--base", MINILM, "--out", OUT / "fresh", *(argument for key in keys for argument in ("--set", key)))
-    return OUT / "fresh"
+    return ["train", data, "--base", MINILM, "--out", OUT / "fresh", *(argument for key in keys for argument in ("--set", key))]
+
+
+def until_next_step(*args: object) -> Took:
+    """Trains the run in OUT/fresh until it has ended a step, and then stops it as Ctrl-C does."""
+    metrics = OUT / "fresh/metrics.jsonl"
+
+    def steps() -> int:
+        return metrics.read_text().count("\n") if metrics.exists() else 0
+
+    before = steps()
+    start = time.perf_counter()
+    with subprocess.Popen([PROGRAMS / "carillon", *map(str, args)], stdout=subprocess.DEVNULL) as process:
+        while steps() <= before:
+            if process.poll() is not None:
+                sys.exit("the run has ended before its next step")
+            time.sleep(0.005)
+
+        took = Took(time.perf_counter() - start)
+        process.send_signal(signal.SIGINT)
+    return took
 
 
 def saving(method: str, steps: int) -> Row:
@@ -194,8 +215,8 @@ def saving(method: str, steps: int) -> Row:
 
     def run_with(save_steps: int) -> tuple[float, int]:
         before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
-        run = fresh_run(method, steps, f"save_steps={save_steps}", f"save_total_limit={steps}")
-        return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before, len(list(run.rglob("manifest-*.json")))
+        carillon(*fresh_run(method, steps, f"save_steps={save_steps}", f"save_total_limit={steps}"))
+        return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before, len(list(OUT.glob("fresh/**/manifest-*.json")))
 
     def ours() -> Took:
         (more_seconds, more), (fewer_seconds, fewer) = run_with(1), run_with(steps)
@@ -204,6 +225,8 @@ def saving(method: str, steps: int) -> Row:
     def theirs() -> Took:
         state = trainable(method)
         train_step(*state)
+        shutil.rmtree(OUT / "state", ignore_errors=True)  # Trainer, too, writes new files for each checkpoint.
+
         start = time.process_time()
         save_state(*state)
         return Took(time.process_time() - start)
@@ -212,17 +235,11 @@ def saving(method: str, steps: int) -> Row:
 
 
 def resuming(method: str) -> Row:
-    """Both sides load a checkpoint, and are timed until the end of the next step. A finished run continues as a fork."""
-    parent = functools.cache(lambda: fresh_run(method, 2))
+    """Both sides load a checkpoint, and are timed until the end of the next step."""
 
     def ours() -> Took:
-        shutil.rmtree(OUT / "fork", ignore_errors=True)
-        command = [PROGRAMS / "carillon", "train", parent(), "--fork", "last", "--set", "max_steps=3", "--out", OUT / "fork"]
-
-        start = time.perf_counter()
-        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
-            times = [time.perf_counter() for line in process.stdout or [] if line.startswith("step 3/3")]
-        return Took(times[0] - start)
+        until_next_step(*fresh_run(method, 200))
+        return until_next_step("train", OUT / "fresh", "--resume")
 
     def theirs() -> Took:
         state = trainable(method)
@@ -264,9 +281,11 @@ def server() -> Iterator[Callable[..., None]]:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
 
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
     def post(route: str, body: object) -> None:
         request = urllib.request.Request(f"http://127.0.0.1:{port}/v1/{route}", json.dumps(body).encode())
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as response:
+        with opener.open(request) as response:
             response.read()
 
     def send(route: str, bodies: list[object], clients: int) -> None:

@@ -16,6 +16,7 @@ import (
 // These scripts run the Python side of a comparison.
 const (
 	jobsScript      = "test/bench/jobs.py"
+	loopScript      = "test/bench/loop.py"
 	trlScript       = "test/bench/answers.py"
 	sentencesScript = "test/bench/sentences.py"
 )
@@ -155,8 +156,8 @@ func (j *jobs) section(ctx context.Context, r *report) error {
 	}
 
 	r.describeJobs(j.pairs, versions)
-	head := []string{"training step", "carillon, s", "Trainer, s", "fraction of Trainer's time", "carillon, cores", "Trainer, cores",
-		"FLOPs over the least", "with sharing across lanes"}
+	head := []string{"training step", "carillon, s", "peer, s", "faster peer", "fraction of its time", "in float32", "carillon, cores",
+		"peer, cores", "FLOPs over the least", "with sharing across lanes"}
 	if err := j.table(ctx, r, j.stepRows(), head...); err != nil {
 		return err
 	}
@@ -194,8 +195,8 @@ func (r *report) describeJobs(pairs int, versions string) {
 	r.printf("All figures are wall times, and medians over %d pairs of alternating runs.\n", pairs)
 
 	r.printf("`carillon train DATA --base MODEL` uses its default settings. " +
-		"Trainer gets the same examples in each step and trains the same")
-	r.printf("parameters, with all cores, dynamic padding and float32. One side is paused while the other runs a few steps; " +
+		"The usual trainer and a plain loop get the same examples in each step, and train the same")
+	r.printf("parameters, with all cores, dynamic padding and float32. The others are paused while one side runs a few steps; " +
 		"a pair covers the")
 	r.printf("same steps on both sides. The first %d steps, and those with an evaluation or a checkpoint, are excluded on both sides.",
 		warmUpSteps)
@@ -256,20 +257,39 @@ type pair struct{ ours, theirs usage }
 type pairs []pair
 
 // inTurns calls ours and theirs n times each, and pairs their results. They take turns at going first.
-func inTurns(n int, ours, theirs func(i int) (usage, error)) (all pairs, err error) {
-	sides := [2]func(int) (usage, error){ours, theirs}
+func inTurns(n int, ours, theirs func(i int) (usage, error)) (pairs, error) {
+	usages, err := inRounds(n, ours, theirs)
+	if err != nil {
+		return nil, err
+	}
+	return pairsOf(usages[0], usages[1]), nil
+}
+
+// inRounds calls each side n times, and returns the results of each. They take turns at going first.
+func inRounds(n int, sides ...func(i int) (usage, error)) ([][]usage, error) {
+	usages := make([][]usage, len(sides))
 	for i := range n {
-		var got [2]usage
-		for _, side := range []int{i % 2, 1 - i%2} {
-			if got[side], err = sides[side](i); err != nil {
+		seconds := make([]float64, len(sides))
+		for turn := range sides {
+			side := (i + turn) % len(sides)
+			u, err := sides[side](i)
+			if err != nil {
 				return nil, err
 			}
-		}
 
-		fmt.Fprintf(os.Stderr, "bench: pair %d: %.3f s, baseline %.3f s\n", i+1, got[0].wall, got[1].wall)
-		all = append(all, pair{ours: got[0], theirs: got[1]})
+			usages[side] = append(usages[side], u)
+			seconds[side] = u.wall
+		}
+		fmt.Fprintf(os.Stderr, "bench: round %d: %.3f s\n", i+1, seconds)
 	}
-	return all, nil
+	return usages, nil
+}
+
+func pairsOf(ours, theirs []usage) (all pairs) {
+	for i := range ours {
+		all = append(all, pair{ours: ours[i], theirs: theirs[i]})
+	}
+	return all
 }
 
 // cell returns the median of a figure over the pairs, for a table.

@@ -53,18 +53,25 @@ def train(job, out, whole, dropout):
     for layer in model.modules():
         if isinstance(layer, torch.nn.Dropout) and not dropout:
             layer.p = 0
-    if spec.get("pooling", "none") != "none":  # Carillon's head does not read BERT's pooler, which is a tiny part of the work
-        for name, parameter in model.named_parameters():
-            parameter.requires_grad &= ".pooler." not in name
-    trainable = sum(p.numel() for p in model.parameters() if p.requires_grad)
-    if trainable != job["trainable"]:
-        sys.exit(f"Trainer would train {trainable} parameters, and Carillon {job['trainable']}")
+    trained_parameters(model, job)
     collator = t.DataCollatorWithPadding(tokenizer) if spec["task_type"] == "seq_cls" else t.DataCollatorForSeq2Seq(tokenizer)
     args = arguments(spec, out, len(rows), len(job["steps"][0]), whole)
     InOrder(model, args, train_dataset=rows, eval_dataset=job["validation"], data_collator=collator, callbacks=[StepLines()]).train()
     model.save_pretrained(os.path.join(out, "result"))
     tokenizer.save_pretrained(os.path.join(out, "result"))
     return model
+
+
+def trained_parameters(model, job):
+    """Freezes what Carillon does not train, and returns the rest."""
+    if job["spec"].get("pooling", "none") != "none":  # Carillon's head does not read BERT's pooler, which is a tiny part of the work
+        for name, parameter in model.named_parameters():
+            parameter.requires_grad &= ".pooler." not in name
+
+    trained = [p for p in model.parameters() if p.requires_grad]
+    if (size := sum(p.numel() for p in trained)) != job["trainable"]:
+        sys.exit(f"Python would train {size} parameters, and Carillon {job['trainable']}")
+    return trained
 
 
 def load(spec):

@@ -13,16 +13,17 @@ import (
 	"strings"
 
 	"carillon/job"
+	"carillon/job/tasks"
 )
 
-// training is a job whose step time is compared between two sides: Carillon, and a Python script.
+// training is a job whose step time is compared between Carillon and Python scripts.
 type training struct {
 	name, title string
 	args        []string // arguments of carillon train
 	window      uint64   // number of steps in one measurement
 	avx2        bool     // whether both sides are limited to AVX2
 
-	// script, if set, replaces jobsScript as the Python side.
+	// script, if set, replaces jobsScript as the usual trainer.
 	script string
 }
 
@@ -43,36 +44,54 @@ func (t training) env() []string {
 	}
 }
 
-// steps measures the steps of a job. It starts each side once, and lets the two take turns.
+// contest has the sides that train one job. Each is started once, and then they take turns.
+type contest struct {
+	job     *trainerJob    // the settings and batches that Carillon has chosen
+	ours    []*pausableRun // Carillon with its defaults, and in float32 if those have int16
+	theirs  []*pausableRun // the usual trainer, and the plain loop if it has the task
+	scratch string
+}
+
+func (c *contest) sides() []*pausableRun { return slices.Concat(c.ours, c.theirs) }
+
+func (c *contest) end() {
+	for _, side := range c.sides() {
+		side.end()
+	}
+}
+
+// steps measures the steps of a job.
 func (j *jobs) steps(ctx context.Context, t training) ([][]string, error) {
 	if err := j.canMeasure(t); err != nil {
 		return nil, err
 	}
 
-	ours := &pausableRun{dir: filepath.Join(j.dir, "ours")}
-	theirs := &pausableRun{dir: filepath.Join(j.dir, "theirs")}
-	defer ours.end()
-	defer theirs.end()
-
-	same, err := j.warmUp(ctx, t, ours, theirs)
-	if err != nil {
-		return nil, err
-	}
-	starts, err := windows(same.Spec, uint64(len(same.Steps)), t.window, j.pairs)
-	if err != nil {
+	c := &contest{scratch: j.dir}
+	defer c.end()
+	if err := j.warmUp(ctx, t, c); err != nil {
 		return nil, err
 	}
 
-	all, err := inTurns(j.pairs,
-		func(i int) (usage, error) { return ours.measure(ctx, starts[i], t.window) },
-		func(i int) (usage, error) { return theirs.measure(ctx, starts[i], t.window) })
+	starts, err := windows(c.job.Spec, uint64(len(c.job.Steps)), t.window, j.pairs)
 	if err != nil {
 		return nil, err
 	}
 
-	base, _, _ := strings.Cut(same.Spec.BaseModel, "@")
-	ratios, err := flopRatios(ctx, ours.dir, base)
-	return [][]string{append(t.line(all), ratios...)}, errors.Join(err, ours.checkUndisturbed())
+	var sides []func(int) (usage, error)
+	for _, side := range c.sides() {
+		sides = append(sides, func(i int) (usage, error) { return side.measure(ctx, starts[i], t.window) })
+	}
+	usages, err := inRounds(j.pairs, sides...)
+	if err != nil {
+		return nil, err
+	}
+
+	base, _, _ := strings.Cut(c.job.Spec.BaseModel, "@")
+	ratios, err := flopRatios(ctx, c.ours[0].dir, base)
+	for _, side := range c.ours {
+		err = errors.Join(err, side.checkUndisturbed())
+	}
+	return [][]string{append(t.line(usages[:len(c.ours)], usages[len(c.ours):]), ratios...)}, err
 }
 
 func (j *jobs) canMeasure(t training) error {
@@ -96,32 +115,56 @@ func (j *jobs) canMeasure(t training) error {
 	return nil
 }
 
-// warmUp starts both sides, and pauses them after their first steps. Python must train with the settings and
-// batches that Carillon chooses, so it waits for them on its standard input. warmUp sends them once Carillon has
-// warmed up, and also returns them.
-func (j *jobs) warmUp(ctx context.Context, t training, ours, theirs *pausableRun) (*trainerJob, error) {
-	script := trainerCommand(ctx, "steps", theirs.dir)
+// warmUp starts the sides one after the other, and pauses each after its first steps.
+func (j *jobs) warmUp(ctx context.Context, t training, c *contest) (err error) {
+	startOurs := func(flags ...string) error {
+		side := &pausableRun{dir: filepath.Join(c.scratch, fmt.Sprint("ours", len(c.ours)))}
+		c.ours = append(c.ours, side)
+		return side.warmUp(ctx, j.train(ctx, t.args, append(flags, "--out", side.dir)...), t.env())
+	}
+
+	if err := startOurs(); err != nil {
+		return err
+	}
+	if c.job, err = trainerJobOf(c.ours[0].dir); err != nil {
+		return err
+	}
+	if c.job.Spec.Int16 {
+		if err := startOurs("--set", "int16=false"); err != nil {
+			return err
+		}
+	}
+
+	text, err := json.Marshal(c.job)
+	if err != nil {
+		return err
+	}
+
+	for i, script := range t.peers(c.job.Spec.TaskType) {
+		side := &pausableRun{dir: filepath.Join(c.scratch, fmt.Sprint("theirs", i))}
+		c.theirs = append(c.theirs, side)
+
+		command := pythonCommand(ctx, append(script, side.dir)...)
+		command.Stdin = bytes.NewReader(text)
+		if err := side.warmUp(ctx, command, t.env()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// peers returns the scripts of the Python sides, with their first arguments.
+func (t training) peers(task tasks.Task) [][]string {
+	usual := []string{jobsScript, "steps"}
 	if t.script != "" {
-		script = exec.CommandContext(ctx, os.Getenv(pythonEnv), t.script, theirs.dir)
-	}
-	input, err := script.StdinPipe()
-	if err != nil {
-		return nil, err
+		usual = []string{t.script}
 	}
 
-	command := j.train(ctx, t.args, "--out", ours.dir)
-	if err := errors.Join(ours.start(command, t.env()), theirs.start(script, t.env())); err != nil {
-		return nil, err
+	// sentencesScript is a plain loop already, and GRPO has none.
+	if t.script == sentencesScript || task == tasks.GRPO {
+		return [][]string{usual}
 	}
-	if err := ours.warmUp(ctx); err != nil {
-		return nil, err
-	}
-
-	same, err := trainerJobOf(ours.dir)
-	if err != nil {
-		return nil, err
-	}
-	return same, errors.Join(json.NewEncoder(input).Encode(same), input.Close(), theirs.warmUp(ctx))
+	return [][]string{usual, {loopScript}}
 }
 
 // train returns the command carillon train.
@@ -150,12 +193,21 @@ func windows(spec job.Spec, total, size uint64, n int) (starts []uint64, err err
 	return starts, nil
 }
 
-func (t training) line(all pairs) []string {
+// line compares each of Carillon's sides with the faster peer.
+func (t training) line(ours, theirs [][]usage) []string {
+	peer, name := theirs[0], "trainer"
+	if loop := theirs[len(theirs)-1]; median(pairsOf(loop, peer).values(pair.share)) < 1 {
+		peer, name = loop, "loop"
+	}
+
+	all := pairsOf(ours[0], peer)
 	return []string{
 		t.title,
 		all.cell("%.3f", func(p pair) float64 { return p.ours.wall }),
 		all.cell("%.3f", func(p pair) float64 { return p.theirs.wall }),
+		name,
 		all.ratio(pair.share),
+		pairsOf(ours[len(ours)-1], peer).ratio(pair.share),
 		all.cell("%.2f", func(p pair) float64 { return p.ours.cpu / p.ours.wall }),
 		all.cell("%.2f", func(p pair) float64 { return p.theirs.cpu / p.theirs.wall }),
 	}

@@ -49,8 +49,11 @@ func (r *pausableRun) start(cmd *exec.Cmd, env []string) error {
 	return nil
 }
 
-// warmUp pauses the command after its first steps.
-func (r *pausableRun) warmUp(ctx context.Context) error {
+// warmUp starts the command, and pauses it after its first steps.
+func (r *pausableRun) warmUp(ctx context.Context, cmd *exec.Cmd, env []string) error {
+	if err := r.start(cmd, env); err != nil {
+		return err
+	}
 	if err := r.await(ctx, 1); err != nil {
 		return err
 	}

@@ -32,9 +32,14 @@ type example struct {
 }
 
 // trainerCommand returns the Python command that reads a trainerJob from its input, and runs it with Hugging Face's
-// Trainer. It runs offline: Carillon has already downloaded the model, and requests to the Hub would only add time.
+// Trainer.
 func trainerCommand(ctx context.Context, verb, out string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, os.Getenv(pythonEnv), jobsScript, verb, out)
+	return pythonCommand(ctx, jobsScript, verb, out)
+}
+
+// pythonCommand runs a script offline: Carillon has already downloaded the model, and requests to the Hub would only add time.
+func pythonCommand(ctx context.Context, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, os.Getenv(pythonEnv), args...)
 	cmd.Env = append(cmd.Environ(), "HF_HUB_OFFLINE=1")
 	return cmd
 }
@@ -93,7 +98,7 @@ func specOf(r *runs.Run) (job.Spec, error) {
 
 	var derived []string
 	for _, setting := range r.Sources {
-		if setting.Chosen || setting.Key == "sequence_len" {
+		if setting.Chosen || setting.Key == "sequence_len" || setting.Key == "int16" {
 			derived = append(derived, setting.Key+"="+setting.Text())
 		}
 	}
