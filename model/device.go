@@ -137,7 +137,7 @@ func (s *Session) CheckQuantizer(q allreduce.Quantizer) error {
 	return try(func() error { return s.quantizer().Check(q, s.task.bf16) })
 }
 
-// checkDevice returns an error if the task asks for bf16, int16 or flash attention, and the backend or the model does
+// checkDevice returns an error if the task asks for bf16 or flash attention, and the backend or the model does
 // not support it.
 func (m *Model) checkDevice(t task, o outline) error {
 	if obstacle := o.params.FlashObstacle(); t.flash && obstacle != "" {

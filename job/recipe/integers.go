@@ -13,7 +13,7 @@ var int16ModelTypes = []string{"bert", "llama", "t5"}
 // their block precision, and its integers take gigabytes. A narrower one spends little of its time in matmuls.
 const (
 	minInt16Width = 256
-	maxInt16Width = 1024
+	maxInt16Width = 768
 )
 
 // integerKeys follow the keys of the method and the task, on which their defaults depend.
@@ -22,7 +22,6 @@ func integerKeys() []key {
 		{
 			name:    "int16",
 			doc:     "[true for the models with which it was tested](backends.md#integers-on-a-cpu)",
-			role:    ShapesModel,
 			reason:  "faster on a CPU, and as good with such a model",
 			choose:  chooseInt16,
 			unsaved: true, // The saved recipe may be rerun with another method or model.

@@ -23,7 +23,8 @@ func TestInt16IsTheDefaultOnlyWhereItWasTested(t *testing.T) {
 		{base: tested, set: []string{"method=feature", "task_type=seq_cls"}},
 		{base: tested, set: []string{"load_in_4bit=true"}},
 		{base: tested, set: []string{"mixed=true"}, want: true}, // That key may change when a job is resumed.
-		{base: Base{ModelType: "qwen3", Width: 1024}},
+		{base: Base{ModelType: "qwen3", Width: 768}},
+		{base: Base{ModelType: "t5", Width: 1024}}, // T5-11B
 		{base: Base{ModelType: "llama", Width: 4096}},
 		{base: Base{ModelType: "llama", Width: 64}},
 		{base: Base{ModelType: "qwen3", Width: 4096}, set: []string{"int16=true"}, want: true},
@@ -64,5 +65,23 @@ func TestInt16IsTheDefaultOnlyWhereItWasTested(t *testing.T) {
 				t.Errorf("the %s of a job with int16 %v has %v", kind, first.Int16, s.Int16)
 			}
 		}
+	}
+}
+
+func TestAForkInFloat32KeepsItsValidationLoss(t *testing.T) {
+	if !KeepsValidationLoss([]Change{{Key: "int16"}}) {
+		t.Error("a change of int16 counts as one of the validation loss")
+	}
+}
+
+// A stopped job of an earlier release has q8, which its forks must keep.
+func TestASavedRecipeHasTheCompression(t *testing.T) {
+	r := recipeOf(t, "base_model: m\ndatasets: [{path: d}]\nmethod: lora\n")
+	s := resolved(t, r, Facts{})
+	s.Compression = "q8"
+
+	saved, _ := r.Complete(s)
+	if got := resolved(t, saved, Facts{}).Compression; got != "q8" {
+		t.Errorf("the saved recipe gives %s, want q8", got)
 	}
 }

@@ -91,7 +91,7 @@ func init() {
 		methodKeys(),
 		dataKeys(),
 		objectiveKeys(),
-		integerKeys(),
+		forTraining(integerKeys()),
 		tokenizationKeys(),
 		batchKeys(),
 		forTraining(optimizerKeys()),

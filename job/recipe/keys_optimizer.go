@@ -115,7 +115,6 @@ func optimizerKeys() []key {
 				}
 				return "q12"
 			},
-			unsaved: true, // The saved recipe may be rerun with another method.
 			choices: &choices{
 				supported:   []string{"q8", "q10", "q12", "q16", "q32"},
 				unsupported: []string{"q4", "topk"},

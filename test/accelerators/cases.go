@@ -155,7 +155,7 @@ func specOf(words []string, base string) (job.Spec, error) {
 
 	method := words[1]
 	rows, length, _ := strings.Cut(words[2], "x")
-	changes := []string{"method=" + method, "lanes=1", "micro_batch_size=" + rows, "sequence_len=" + length, "compression=q8"}
+	changes := []string{"method=" + method, "lanes=1", "micro_batch_size=" + rows, "sequence_len=" + length}
 	changes = append(changes, methodKeys[method]...)
 
 	for _, word := range words[3:] {

@@ -108,7 +108,8 @@ func TestBesidePyTorch(t *testing.T) {
 	// Carillon has launch on the laptop, so its peers have their rendezvous and their lighthouse there. Carillon runs first,
 	// because it writes the job for them.
 	c.startCoordinatorsOfPyTorch()
-	byDefault := func(job string) contender { return c.startCarillon(job, "q12") }
+	byDefault := func(job string) contender { return c.startCarillon(job) }
+	inFloat32 := func(job string) contender { return c.startCarillon(job, "--set=compression=q32", "--set=int16=false") }
 	carillon := program{name: "carillon-q12", isReproducible: true, start: byDefault}
 	programs := []program{
 		carillon,
@@ -118,7 +119,7 @@ func TestBesidePyTorch(t *testing.T) {
 
 	// These differ only in what they send.
 	variants := []program{
-		{name: "carillon-q32", isReproducible: true, start: func(job string) contender { return c.startCarillon(job, "q32") }},
+		{name: "carillon-q32", isReproducible: true, start: inFloat32},
 		{name: "ddp-fp16", start: func(job string) contender { return c.startDDP(job, "fp16") }},
 	}
 
@@ -235,13 +236,13 @@ func (r *rental) observe(job contender, fault func()) (steps []observation) {
 }
 
 // startCarillon launches SmolLM2's default LoRA job, shortened to benchSteps. Its result also writes the job for PyTorch.
-func (c *comparison) startCarillon(name, compression string) contender {
+func (c *comparison) startCarillon(name string, flags ...string) contender {
 	began := time.Now()
 	c.recipe = []string{
 		"recipes/data/chats.jsonl", "--base", "HuggingFaceTB/SmolLM2-135M-Instruct", "--json", "--name", name, "--out", c.path(name),
 		"--answers=0", "--set=watch=none", fmt.Sprint("--set=eval_steps=", benchSteps), fmt.Sprint("--set=save_steps=", c.saveSteps),
-		"--set=compression=" + compression,
 	}
+	c.recipe = append(c.recipe, flags...)
 	c.launch(benchSteps)
 
 	// A new coordinator waits for the metrics of earlier steps, and then writes several lines at once. Each of them is returned.

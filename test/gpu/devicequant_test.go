@@ -13,7 +13,7 @@ import (
 // A job quantizes on the device only with more than 33 million trainable parameters. The unit tests of device quantization
 // need no such model, so this file runs them on the GPU.
 
-// The unit test covers q8, q16 and q32, from float32 and from bfloat16, with numbers of every magnitude.
+// The unit test covers each codec, from float32 and from bfloat16, with numbers of every magnitude.
 func TestIntegersAreThoseOfTheHost(t *testing.T) {
 	begin(t)
 	binary := buildTests(t, "model/devicequant")

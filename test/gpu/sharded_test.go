@@ -91,7 +91,7 @@ func TestEachKindOfJobHasOneHashWhereverItsStateIs(t *testing.T) {
 	begin(t)
 
 	for name, j := range map[string]tinyJob{
-		"q8, with evaluations": shardedJob(t, tasks.CausalLM, "max_steps=12", "val_set_size=4", "eval_steps=5"),
+		"q10, with evaluations": shardedJob(t, tasks.CausalLM, "max_steps=12", "val_set_size=4", "eval_steps=5"),
 		"q16":                  shardedJob(t, tasks.CausalLM, "compression=q16"),
 		"q32 in float32":       shardedJob(t, tasks.CausalLM, "compression=q32", "bf16=false"),
 		"LoRA":                 shardedJob(t, tasks.CausalLM, "method=lora"),

@@ -22,7 +22,7 @@ const (
 	bf16Tolerance    = 5e-3 // The reference for bf16 is the fake GPU.
 )
 
-// smooth has settings that keep a small difference between two gradients small. q8 could move a difference from the last
+// smooth has settings that keep a small difference between two gradients small. q12 could move a difference from the last
 // bit to the eighth, and with its usual epsilon AdamW takes a full step where the gradient is only a rounding error.
 var smooth = []string{"compression=q32", "adam_epsilon=1e-4"}
 
