@@ -28,7 +28,8 @@ func TestAPromptSharesStepsUnlessThatChangesItsAnswer_XLA(t *testing.T) {
 		"Go":           {be: backendtest.Go(t)},
 	} {
 		a := alone(t, tt.be, dir)
-		if _, err := a.generate(t.Context(), []prompt{a.prompt("the bell")}, GenerationConfig{MaxNewTokens: 2, Alone: tt.alone}); err != nil {
+		config := GenerationConfig{MaxNewTokens: 2, Alone: tt.alone}
+		if _, err := a.generate(t.Context(), []prompt{a.prompt("the bell")}, config); err != nil {
 			t.Fatal(err)
 		}
 		if shares := a.batcher != nil; shares != tt.want {

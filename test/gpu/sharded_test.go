@@ -92,13 +92,13 @@ func TestEachKindOfJobHasOneHashWhereverItsStateIs(t *testing.T) {
 
 	for name, j := range map[string]tinyJob{
 		"q10, with evaluations": shardedJob(t, tasks.CausalLM, "max_steps=12", "val_set_size=4", "eval_steps=5"),
-		"q16":                  shardedJob(t, tasks.CausalLM, "compression=q16"),
-		"q32 in float32":       shardedJob(t, tasks.CausalLM, "compression=q32", "bf16=false"),
-		"LoRA":                 shardedJob(t, tasks.CausalLM, "method=lora"),
-		"DPO":                  shardedJob(t, tasks.DPO),
-		"packed lanes":         shardedJob(t, tasks.CausalLM, "padding_free=true"),
-		"fewer lanes":          shardedJob(t, tasks.CausalLM, "lanes=1"),
-		"moments that vanish":  shardedJob(t, tasks.CausalLM, "adam_beta1=0.01", "adam_beta2=0.01", "max_steps=24"),
+		"q16":                   shardedJob(t, tasks.CausalLM, "compression=q16"),
+		"q32 in float32":        shardedJob(t, tasks.CausalLM, "compression=q32", "bf16=false"),
+		"LoRA":                  shardedJob(t, tasks.CausalLM, "method=lora"),
+		"DPO":                   shardedJob(t, tasks.DPO),
+		"packed lanes":          shardedJob(t, tasks.CausalLM, "padding_free=true"),
+		"fewer lanes":           shardedJob(t, tasks.CausalLM, "lanes=1"),
+		"moments that vanish":   shardedJob(t, tasks.CausalLM, "adam_beta1=0.01", "adam_beta2=0.01", "max_steps=24"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			want := fakeGPUs(t, 1).train(j.with("offload_optimizer=true"))
