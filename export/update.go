@@ -58,8 +58,11 @@ func (m *meter) add(t safetensors.Info, trained []float32) {
 	}
 
 	readBefore, err := m.base.reader(t)
-	if readBefore == nil {
+	if err != nil {
 		m.err = err
+		return
+	}
+	if readBefore == nil {
 		return
 	}
 
