@@ -59,6 +59,16 @@ func (s Spec) KeepsState(step, steps uint64) bool {
 	return isScoredLater || startsFork || startsVersion || s.WatchesState(step, steps)
 }
 
+// KeepsSameStates reports whether two specs of one job agree on KeepsState, although they may differ outside its identity.
+func (s Spec) KeepsSameStates(other Spec) bool {
+	watchesLater := func(s Spec) bool { return len(s.Watched()) > 0 && !s.NodesWatch() }
+
+	if s.ChoosesByScore() != other.ChoosesByScore() || watchesLater(s) != watchesLater(other) {
+		return false
+	}
+	return !watchesLater(s) || s.WatchPoints == other.WatchPoints
+}
+
 // LastStep returns the step after which the job pauses or finishes, given its total number of steps.
 func (s Saving) LastStep(steps uint64) uint64 {
 	if s.PauseAfter == 0 {

@@ -11,10 +11,12 @@ import (
 // This file defines the messages between a trainer and the coordinators.
 
 // Orders are the coordinators' instructions for a node. Later orders can withdraw SaveNow, Follow, TestThrough
-// and ContinueAfter. The others stay in force.
+// and ContinueAfter, and change SaveSteps. The others stay in force.
 type Orders struct {
 	// Stop tells the node to abandon its step or evaluation, and to save the last finished state.
 	Stop bool
+	// SaveSteps replaces the spec's value, which a later submission of the job may change. Nil leaves it unchanged.
+	SaveSteps *int
 	// SaveFrom requests a checkpoint after the given step or, if it is too late for that, after the next step to begin.
 	SaveFrom uint64
 	// SaveNow requests an immediate checkpoint of the last completed step, without waiting for the running one. Its

@@ -242,24 +242,20 @@ func (ps pendingCheckpoints) takeShare(now time.Time, id job.NodeID, holders fun
 	return p.step, chunks
 }
 
-// divideIfStuck looks at the newest checkpoint that lacks chunks, and whose state some node still holds. If its upload is stuck,
-// those chunks are divided among the holders. A later checkpoint that is complete does not make this needless: it may wait for the
-// test of a member that is in an all-reduce with a node that waits for this one.
+// divideIfStuck looks at the newest checkpoint whose state some node still holds. If its upload is stuck, the chunks
+// that the store lacks are divided among the holders.
 func (ps pendingCheckpoints) divideIfStuck(now time.Time, holders func(checkpointKey) []job.NodeID) {
 	isStuck := func(p *pendingCheckpoint) bool {
 		return now.Sub(p.idleSince) >= holderTimeout && now.Sub(p.dividedAt) >= holderTimeout
 	}
-	canBeCompleted := func(p *pendingCheckpoint) bool {
-		lacksChunks := !p.isComplete() || len(p.lost) > 0
-		return lacksChunks && len(holders(p.checkpointKey)) > 0
-	}
+	hasHolder := func(p *pendingCheckpoint) bool { return len(holders(p.checkpointKey)) > 0 }
 
 	// This test comes first, so that most heartbeats need not scan all nodes for holders.
 	if ps.newest(isStuck) == nil {
 		return
 	}
 
-	p := ps.newest(canBeCompleted)
+	p := ps.newest(hasHolder)
 	if p != nil && p.size > 0 && isStuck(p) {
 		p.divide(now, holders(p.checkpointKey))
 	}

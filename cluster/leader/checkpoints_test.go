@@ -86,19 +86,6 @@ func TestLivingHoldersTakeTurnsWithMissingChunks(t *testing.T) {
 	}
 }
 
-// Nodes that began with different save_steps each save steps of their own.
-func TestACompleteCheckpointDoesNotHideAnEarlierOneThatIsStuck(t *testing.T) {
-	ps := pendingCheckpoints{}
-	ps.addHeartbeat(start, wire.NodeHeartbeat{ID: "a", Chunks: storedChunks(27, "d", wire.FullState, 0)}, 0, 0)
-	ps.addHeartbeat(start, wire.NodeHeartbeat{ID: "b", Chunks: storedChunks(30, "e", wire.FullState, 0, 1)}, 0, 0)
-	holders := map[uint64][]job.NodeID{27: {"a"}, 30: {"b"}}
-
-	step, chunks := ps.takeShare(start.Add(holderTimeout), "a", func(key checkpointKey) []job.NodeID { return holders[key.step] })
-	if step != 27 || !slices.Equal(chunks, []int{1}) {
-		t.Errorf("a is asked for the chunks %d of step %d, want chunk 1 of step 27", chunks, step)
-	}
-}
-
 // Nobody is asked for a chunk that another node is storing, however slow the store is. But if
 // that node makes no progress, other nodes are asked.
 func TestNobodyStoresWhatAnotherNodeIsStoring(t *testing.T) {

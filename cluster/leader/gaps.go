@@ -62,8 +62,8 @@ func (s *jobState) whyNotSaving(v *view) string {
 	return ""
 }
 
-// hasPassedOver reports whether a member has gone beyond a step without the test that its checkpoint needs, as one does that began with
-// another save_steps. It may now wait in an all-reduce, so the others must not wait for it.
+// hasPassedOver reports whether a member has gone beyond a step without the test that its checkpoint needs, as one does that hears
+// late of a new save_steps. It may now wait in an all-reduce, so the others must not wait for it.
 func (v *view) hasPassedOver(step uint64) bool {
 	return slices.ContainsFunc(v.members(), func(n *nodeState) bool {
 		hb := &n.heartbeat

@@ -204,6 +204,7 @@ func (l *Leader) fillOrders(v *view, s *jobState, hb wire.NodeHeartbeat, reply *
 	reply.Released = v.isReleased(l.nodes.byID[hb.ID])
 	reply.Follow = slices.Contains(s.memory.followers, hb.ID)
 
+	reply.SaveSteps = new(v.spec.SaveSteps)
 	reply.Saving = s.isSaving(v, hb.Step)
 	reply.TestThrough = s.checkpoints.testThrough(v.isEmergency)
 	reply.WantStep, reply.WantChunks = s.checkpoints.takeShare(v.now, hb.ID, v.uploaders)

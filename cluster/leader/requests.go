@@ -158,9 +158,27 @@ func (l *Leader) checkSubmission(info wire.JobInfo) error {
 		}
 	}
 
-	if len(info.Spec) > 0 {
-		_, err := recipe.DecodeSpec(info.Spec)
+	if len(info.Spec) == 0 {
+		return nil
+	}
+
+	spec, err := recipe.DecodeSpec(info.Spec)
+	if err != nil {
 		return err
+	}
+	return checkKeptStates(l.jobByID(info.ID), info.Identity, spec)
+}
+
+// checkKeptStates refuses a spec for the running job j that needs other checkpoints. The nodes keep the spec with which they began, so
+// they would not save these, and a new node would wait for them. j may be nil.
+func checkKeptStates(j *ledger.Job, identity string, spec job.Spec) error {
+	if j == nil || j.End != nil || j.Info.DataHash == "" || j.Info.Identity != identity {
+		return nil
+	}
+
+	if old, err := recipe.DecodeSpec(j.Info.Spec); err == nil && !old.KeepsSameStates(spec) {
+		return fmt.Errorf("job %s is running with another metric_for_best_model, watch or watch_points, "+
+			"which decide which checkpoints it keeps; stop it first, or keep these keys as they were", j.ID)
 	}
 	return nil
 }

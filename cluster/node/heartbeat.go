@@ -300,6 +300,7 @@ func (n *node) applyReply(hb wire.NodeHeartbeat, reply wire.NodeReply) {
 	if trainer != nil {
 		trainer.SetOrders(train.Orders{
 			Stop:          reply.Stop,
+			SaveSteps:     reply.SaveSteps,
 			SaveFrom:      reply.SaveFrom,
 			SaveNow:       reply.SaveNow,
 			Saved:         reply.SavedStep,

@@ -179,9 +179,7 @@ func (s *saver) newCopy(st *train.State, buf []byte) *stateCopy {
 // giveUp cancels the uploads of a copy and waits for them. s.mu is held, and released while waiting.
 func (s *saver) giveUp(c *stateCopy) {
 	c.reused = true
-	for _, cancel := range c.cancels {
-		cancel()
-	}
+	c.cancelUploads()
 
 	for c.uploads > 0 {
 		s.awaitChange(nil)
@@ -321,7 +319,8 @@ func (s *saver) acknowledge(epoch uint64) {
 	s.chunkEpoch = epoch
 }
 
-// setCommitted records the step of the newest complete checkpoint. Heartbeats no longer list its chunks or older ones.
+// setCommitted records the step of the newest complete checkpoint. Its chunks and older ones are no longer uploaded, or
+// listed in heartbeats.
 func (s *saver) setCommitted(saved uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -330,6 +329,7 @@ func (s *saver) setCommitted(saved uint64) {
 		if c.header.Step <= saved {
 			c.committed = true
 			c.chunks = nil
+			c.cancelUploads()
 		}
 	}
 

@@ -229,6 +229,23 @@ func slowStoreDoesNotHoldTraining(t *testing.T) {
 	}
 }
 
+// An upload that is needless would keep a node from stopping, and its copy from the next checkpoint.
+func TestACommitEndsTheUploadsOfEarlierSteps(t *testing.T) {
+	testtool.Bubble(t, func(t *testing.T) {
+		s := newSaver("j", distantStore{&objstore.Mem{}}, 0, 1, 2, slog.New(slog.DiscardHandler), func() {})
+		if err := s.Save(stateAt(10, 1), 0, 1, false); err != nil {
+			t.Fatal(err)
+		}
+
+		began := time.Now()
+		s.setCommitted(20)
+		s.wait()
+		if took, storeError := time.Since(began), s.heartbeat().StoreError; took > 0 || storeError != "" {
+			t.Errorf("the upload has ended after %v with the error %q, want at once and with none", took, storeError)
+		}
+	})
+}
+
 // distantStore takes ten minutes to store an object.
 type distantStore struct{ objstore.Store }
 

@@ -130,3 +130,10 @@ func (c *stateCopy) put(ctx context.Context, store objstore.Store, id job.ID, i 
 	sha, err := checkpoint.PutChunk(ctx, store, id, c.header.Generation, c.header.Step, data)
 	return checkpoint.Chunk{Index: i, SHA256: sha, Size: int64(len(data))}, err
 }
+
+// cancelUploads ends the uploads of a copy, without waiting for them. saver.mu is held.
+func (c *stateCopy) cancelUploads() {
+	for _, cancel := range c.cancels {
+		cancel()
+	}
+}

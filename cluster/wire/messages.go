@@ -182,6 +182,9 @@ type NodeReply struct {
 	// Stop tells the node to drop its step or evaluation, and to save the last finished state.
 	Stop bool `json:"stop,omitempty"`
 
+	// SaveSteps is that of the job's latest submission. All members must save the same steps, because each stores only a share.
+	SaveSteps *int `json:"save_steps,omitempty"`
+
 	// SaveFrom asks for a checkpoint of a step >= SaveFrom. Rank 0 schedules one, unless it already has.
 	SaveFrom uint64 `json:"save_from,omitempty"`
 

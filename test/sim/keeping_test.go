@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -119,6 +120,44 @@ func TestEveryCheckpointOfSaveStepsExists(t *testing.T) {
 			}
 		})
 	}
+}
+
+// If members saved different steps, they could wait for each other, and a large state would lack the others' shares.
+func TestANewSaveStepsAppliesToAllMembers(t *testing.T) {
+	for _, large := range []bool{false, true} {
+		s := usual
+		s.large = large
+
+		scenario(t, s, func(w *world) {
+			for i, saveSteps := range []int{3, 0, 10} {
+				w.addMachines(1, func(m *machine) { m.devices = 1 })
+				w.mustSubmit("a", long, fmt.Sprintf("min_nodes: 1\nnodes: %d\nsave_steps: %d\nsave_total_limit: 0\n", i+1, saveSteps))
+				w.awaitStep(uint64(10 * (i + 1)))
+			}
+
+			w.awaitStep(65)
+			later := slices.DeleteFunc(w.savedSteps("a"), func(step uint64) bool { return step <= 30 })
+			if want := []uint64{40, 50, 60}; !slices.Equal(later, want) {
+				w.errorf("after step 30, the steps %v are saved, want %v", later, want)
+			}
+
+			w.cancel("a")
+			w.awaitEnd("a", time.Minute)
+		})
+	}
+}
+
+// Its nodes would not save the states that the new metric must choose among.
+func TestARunningJobKeepsItsWayToChooseTheBest(t *testing.T) {
+	scenario(t, usual, func(w *world) {
+		w.train(best, 1, "", 2)
+
+		err := w.submit("a", best, "nodes: 2\nmetric_for_best_model: exact_match\n")
+		if err == nil || !strings.Contains(err.Error(), "stop it first") {
+			w.errorf("the submission has the error %v, want the advice to stop the job first", err)
+		}
+		w.awaitEnd("a", time.Hour)
+	})
 }
 
 func TestMissingCheckpointsAreRecordedWithTheirReason(t *testing.T) {
