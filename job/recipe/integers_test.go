@@ -75,7 +75,7 @@ func TestAForkInFloat32KeepsItsValidationLoss(t *testing.T) {
 }
 
 // A stopped job of an earlier release has q8, which its forks must keep.
-func TestASavedRecipeHasTheCompression(t *testing.T) {
+func TestForksAndSavedRecipesKeepTheCompression(t *testing.T) {
 	r := recipeOf(t, "base_model: m\ndatasets: [{path: d}]\nmethod: lora\n")
 	s := resolved(t, r, Facts{})
 	s.Compression = "q8"
@@ -83,5 +83,8 @@ func TestASavedRecipeHasTheCompression(t *testing.T) {
 	saved, _ := r.Complete(s)
 	if got := resolved(t, saved, Facts{}).Compression; got != "q8" {
 		t.Errorf("the saved recipe gives %s, want q8", got)
+	}
+	if got := resolved(t, r, Facts{Parent: Parent{Spec: &s}}).Compression; got != "q8" {
+		t.Errorf("a fork has %s, want q8", got)
 	}
 }

@@ -108,12 +108,12 @@ func optimizerKeys() []key {
 			name:   "compression",
 			doc:    "q10 with method full, and otherwise q12",
 			reason: "the fewest bits with which the loss is that of float32",
-			derive: func(r *resolver) any {
+			choose: func(r *resolver) (any, string) {
 				// An adapter loses more by the same rounding (test/quality/DEFAULTS.md).
 				if r.spec.Method == "full" {
-					return "q10"
+					return "q10", ""
 				}
-				return "q12"
+				return "q12", ""
 			},
 			choices: &choices{
 				supported:   []string{"q8", "q10", "q12", "q16", "q32"},
