@@ -20,7 +20,8 @@ type Precision struct {
 	Named bool    // whether the user has named the type
 	Lost  float64 // the estimated share of the update that rounding has lost (run/FORMAT.md#the-type-of-the-weights)
 
-	// Rejected is the widest type that would have lost too much, if any, and RejectedLost is its share.
+	// Rejected is the widest type that would have lost too much, if any, and RejectedLost is its share in the tensors that were
+	// measured until it was rejected.
 	Rejected     string
 	RejectedLost float64
 
@@ -37,7 +38,7 @@ func (p Precision) Note() string {
 	case p.Named || p.Dtype == "":
 		return ""
 	case p.Rejected != "":
-		return fmt.Sprintf("chose %s for the weights, because rounding to %s could lose up to %.0f %% of what was learned",
+		return fmt.Sprintf("chose %s for the weights, because rounding to %s could lose %.0f %% of what was learned",
 			p.Dtype, p.Rejected, 100*p.RejectedLost)
 	}
 	return fmt.Sprintf("chose %s for the weights, which keeps an estimated %.0f %% of what was learned", p.Dtype, 100*(1-p.Lost))

@@ -12,6 +12,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"golang.org/x/sync/errgroup"
+
 	"carillon/internal/durable"
 )
 
@@ -51,10 +53,10 @@ func Write(out string, kind Kind, fill func(dir string) error) error {
 		}
 
 		// The disk stores the weights while the processor hashes them. ReplaceDir then has only the record left to sync.
-		synced := make(chan error, 1)
-		go func() { synced <- durable.SyncAll(dir) }()
+		var syncing errgroup.Group
+		syncing.Go(func() error { return durable.SyncAll(dir) })
 		files, err := HashExport(dir)
-		if err := errors.Join(err, <-synced); err != nil {
+		if err := errors.Join(err, syncing.Wait()); err != nil {
 			return err
 		}
 		if err := writeRecord(dir, files); err != nil {

@@ -196,7 +196,7 @@ func windows(spec job.Spec, total, size uint64, n int) (starts []uint64, err err
 // line compares each of Carillon's sides with the faster peer.
 func (t training) line(ours, theirs [][]usage) []string {
 	peer, name := theirs[0], "trainer"
-	if loop := theirs[len(theirs)-1]; median(pairsOf(loop, peer).values(pair.share)) < 1 {
+	if loop := theirs[len(theirs)-1]; t.script == sentencesScript || median(pairsOf(loop, peer).values(pair.share)) < 1 {
 		peer, name = loop, "loop"
 	}
 

@@ -23,7 +23,7 @@ const (
 )
 
 // smooth has settings that keep a small difference between two gradients small. q12 could move a difference from the last
-// bit to the eighth, and with its usual epsilon AdamW takes a full step where the gradient is only a rounding error.
+// bit to the twelfth, and with its usual epsilon AdamW takes a full step where the gradient is only a rounding error.
 var smooth = []string{"compression=q32", "adam_epsilon=1e-4"}
 
 // trainingCase is a job that trains on a kind of GPU, and on the host.
