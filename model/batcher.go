@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -39,7 +40,7 @@ type Caller struct {
 
 // sharedText is one caller's text.
 type sharedText struct {
-	search decoding.Search
+	search *checkedSearch
 	token  int32 // the newest token, which the next step reads
 	source int   // the padded length of an encoder's input, or 0
 	limit  int   // the most tokens that its self-attention may cache
@@ -87,7 +88,7 @@ func (b *Batcher) Generate(prompt []int32, c decoding.Config, caller Caller) (_ 
 		logits, err = b.locked(func() ([]float32, error) { return own.step([]int32{t.token}, []int32{0}) })
 	}
 
-	if err != nil {
+	if err := cmp.Or(err, t.search.err); err != nil {
 		return nil, err
 	}
 	return t.search.Text(), nil

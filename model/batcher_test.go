@@ -2,7 +2,9 @@ package model
 
 import (
 	"errors"
+	"math"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -161,6 +163,32 @@ func TestAFailedStepEndsAllTextsAndNoLaterOnes(t *testing.T) {
 	generateTogether(b, later, func() error { return nil })
 	if r := later[0]; r.err != nil || len(r.text) != r.config.MaxNewTokens {
 		t.Errorf("a later request: %v, error %v", r.text, r.err)
+	}
+}
+
+func TestLogitsThatAreNaNGiveNoText(t *testing.T) {
+	s := sessionOfLoRA(t)
+	weights := disturbed(s, rng.Key{5, 6})
+	for i := range weights {
+		weights[i] = float32(math.NaN())
+	}
+	if err := s.Upload(weights); err != nil {
+		t.Fatal(err)
+	}
+
+	requests := someRequests(1)
+	generateTogether(s.NewBatcher(), requests, func() error { return nil })
+	r := requests[0]
+
+	_, alone := s.Generate([][]int32{r.prompt}, r.config)
+	r.config.NumBeams = 2
+	_, withBeams := s.Generate([][]int32{r.prompt}, r.config)
+	echo := s.EachLogits(r.prompt, nil, func(int, []float32) { t.Error("a token of the prompt has logits") })
+
+	for how, err := range map[string]error{"in a Batcher": r.err, "alone": alone, "with beams": withBeams, "in the prompt": echo} {
+		if bad, ok := errors.AsType[*PromptError](err); !ok || !strings.Contains(bad.Reason, "NaN") {
+			t.Errorf("%s: error %v, want a PromptError about NaN", how, err)
+		}
 	}
 }
 

@@ -3,6 +3,7 @@ package model
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"carillon/job"
@@ -39,9 +40,12 @@ func (s *Session) Generate(prompts [][]int32, c decoding.Config) ([][]int32, err
 	for indexes := range slices.Chunk(order, g.rows) {
 		var batch [][]int32
 		var searches []decoding.Search
+		var checked []*checkedSearch
 		for _, i := range indexes {
+			search := g.newSearch(prompts[i], i)
 			batch = append(batch, prompts[i])
-			searches = append(searches, g.newSearch(prompts[i], i))
+			searches = append(searches, search)
+			checked = append(checked, search)
 		}
 
 		g.fit(len(batch[0]))
@@ -51,6 +55,9 @@ func (s *Session) Generate(prompts [][]int32, c decoding.Config) ([][]int32, err
 		}
 
 		for k, i := range indexes {
+			if err := checked[k].err; err != nil {
+				return nil, err
+			}
 			all[i] = texts[k]
 		}
 	}
@@ -152,11 +159,35 @@ func (g generation) roundUp(n int) int {
 }
 
 // newSearch returns the decoding state for a prompt. index is its position among the prompts that were passed to Generate.
-func (g generation) newSearch(prompt []int32, index int) decoding.Search {
+func (g generation) newSearch(prompt []int32, index int) *checkedSearch {
 	if g.session.task.isEncoderDecoder {
 		prompt = []int32{g.session.model.decoderStart()}
 	}
-	return g.config.NewSearch(prompt, index)
+	return &checkedSearch{Search: g.config.NewSearch(prompt, index), prompt: index, beams: g.config.Beams()}
+}
+
+// checkedSearch ends a text with an error if its logits are not numbers. The other texts of its batch continue.
+type checkedSearch struct {
+	decoding.Search
+	prompt, beams int
+	err           error
+}
+
+func (s *checkedSearch) Add(logits []float32) (tokens, from []int32) {
+	if s.err = checkLogits(logits, s.prompt); s.err != nil {
+		return make([]int32, s.beams), make([]int32, s.beams)
+	}
+	return s.Search.Add(logits)
+}
+
+func (s *checkedSearch) Done() bool { return s.err != nil || s.Search.Done() }
+
+// checkLogits returns a PromptError if the logits give no probabilities. Minus infinity is that of an impossible token.
+func checkLogits(logits []float32, prompt int) error {
+	if slices.ContainsFunc(logits, func(x float32) bool { return !(x <= math.MaxFloat32) }) {
+		return &PromptError{Prompt: prompt, Reason: "gets NaN or infinity from the model; its weights may be damaged"}
+	}
+	return nil
 }
 
 // decoderStart returns the first token of the decoder's input.

@@ -206,7 +206,11 @@ func (s *Session) EachLogits(text []int32, yield func() error, fn func(position 
 		}
 
 		for i := range min(driftTokens, len(text)-at) {
-			fn(at+i, logits[i*vocab:][:vocab])
+			next := logits[i*vocab:][:vocab]
+			if err := checkLogits(next, 0); err != nil {
+				return err
+			}
+			fn(at+i, next)
 		}
 		if yield != nil {
 			if err := yield(); err != nil {
