@@ -60,6 +60,9 @@ func (m *message) UnmarshalJSON(text []byte) error {
 		return err
 	}
 
+	var raw struct{ Content json.RawMessage }
+	_ = json.Unmarshal(text, &raw) // The text is an object.
+
 	switch {
 	case extended.Audio != nil || extended.FunctionCall != nil:
 		return httperr.Unsupported("messages", "this server supports neither audio nor function_call: use text, and tool_calls")
@@ -67,6 +70,8 @@ func (m *message) UnmarshalJSON(text []byte) error {
 		return httperr.Unsupported("input", "an item has the type %.40q; expected only messages", extended.Type)
 	case !slices.Contains(roles, m.Role):
 		return httperr.Invalid("messages", "role %.40q; expected one of %q", m.Role, roles)
+	case raw.Content == nil && len(m.Calls) == 0:
+		return httperr.Invalid("messages", "%.60s has no key content; expected it in every message without tool_calls", text)
 	}
 	return nil
 }
@@ -85,7 +90,7 @@ func (c *content) UnmarshalJSON(text []byte) error {
 	for i, part := range parts {
 		line, ok := textOfPart(part)
 		if !ok {
-			return httperr.Unsupported("messages", "a content is %.60s; expected a string, or parts of type text", part)
+			return httperr.Unsupported("messages", "a content is %.60s; expected a string, or parts of type text with the key text", part)
 		}
 		lines[i] = line
 	}
@@ -101,11 +106,14 @@ func textOfPart(part json.RawMessage) (text string, ok bool) {
 		return text, true
 	}
 
-	var typed struct{ Type, Text string }
-	if err := json.Unmarshal(part, &typed); err != nil {
+	var typed struct {
+		Type string
+		Text *string
+	}
+	if err := json.Unmarshal(part, &typed); err != nil || typed.Text == nil {
 		return "", false
 	}
-	return typed.Text, slices.Contains([]string{"text", "input_text", "output_text"}, typed.Type)
+	return *typed.Text, slices.Contains([]string{"text", "input_text", "output_text"}, typed.Type)
 }
 
 // conversationOf converts a request's messages and tools, with the same parser that reads training examples.

@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -37,6 +38,8 @@ func (p *prompts) UnmarshalJSON(text []byte) error {
 		for _, text := range texts {
 			*p = append(*p, predict.Prompt{Text: text})
 		}
+	case bytes.Contains(text, []byte("null")):
+		return httperr.Invalid("prompt", "%.40s has a null; expected only texts, or only token ids", text)
 	case json.Unmarshal(text, &ids) == nil:
 		*p = prompts{{IDs: ids}}
 	case json.Unmarshal(text, &lists) == nil:

@@ -78,6 +78,13 @@ func (p sampling) config(serverLimit int) (c carillon.GenerationConfig, err erro
 		return c, httperr.Invalid("stop", "expected at most %d texts of 1 to %d bytes", maxStops, maxStopLength)
 	}
 
+	if p.TopP != nil && (*p.TopP < 0 || *p.TopP > 1) {
+		return c, httperr.Invalid("top_p", "%v; expected 0 to 1", *p.TopP)
+	}
+	if p.TopK < -1 {
+		return c, httperr.Invalid("top_k", "%d; expected 1 or more, or else 0 or -1 for all tokens", p.TopK)
+	}
+
 	c.UpTo = serverLimit
 	if clientLimit > 0 {
 		c.UpTo = min(clientLimit, serverLimit)
