@@ -79,7 +79,8 @@ func Differences(here, there job.Spec) []string {
 	var diff []string
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if !reflect.DeepEqual(a[name], b[name]) {
-			diff = append(diff, fmt.Sprintf("%s is %s here and %s there", name, formatValue(a[name]), formatValue(b[name])))
+			x, y := a[name], b[name]
+			diff = append(diff, fmt.Sprintf("%s is %s here and %s there", name, formatValue(x, y), formatValue(y, x)))
 		}
 	}
 
@@ -115,8 +116,11 @@ func watchDifferences(here, there job.Spec) (diff []string) {
 	return diff
 }
 
-// formatValue writes a key's value for Differences.
-func formatValue(v any) string {
+// formatValue writes a key's value for Differences, given its value in the other spec. A spec may omit a key that is false.
+func formatValue(v, other any) string {
+	if v == nil && other == true {
+		return "false"
+	}
 	if v == nil {
 		return "not set"
 	}

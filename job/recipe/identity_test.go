@@ -129,6 +129,13 @@ func TestIdentityDiffNamesAMissingSection(t *testing.T) {
 	if got := Differences(b, a); !slices.Equal(got, want) {
 		t.Errorf("b against a: %q, want %q", got, want)
 	}
+
+	b = whole(t)
+	a.Int16, b.Int16 = false, true
+	want = []string{"int16 is false here and true there"}
+	if got := Differences(a, b); !slices.Equal(got, want) {
+		t.Errorf("without int16: %q, want %q", got, want)
+	}
 }
 
 func TestSpecJSON(t *testing.T) {
