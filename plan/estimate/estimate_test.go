@@ -108,11 +108,11 @@ func TestASlowLinkLimitsAStep(t *testing.T) {
 	m := steptime.Machines{Count: 2, Devices: 1, Device: steptime.H100, Cores: 64, Link: 1e9, Price: 3}
 	e := estimate(t, llama1B(t, "gradient_checkpointing=true"), m)
 
-	// Each of the two machines sends half of the gradient as partial sums of 9 bits (at most 12), and the other half as final
-	// sums of 8 bits (at most 9). The constants are in seconds.
-	const sending = 1.2358e9 / 2 * (9 + 8) / 0.9e9
+	// Each of the two machines sends half of the gradient as partial sums of 11 bits (at most 14), and the other half as final
+	// sums of 10 bits (at most 11). The constants are in seconds.
+	const sending = 1.2358e9 / 2 * (11 + 10) / 0.9e9
 	checkNear(t, "seconds", e.Step.Seconds(), sending, 0.1)
-	checkNear(t, "bytes of a step", e.Traffic.Bytes, 1.2358e9/2*(12+9)/8, 0.01)
+	checkNear(t, "bytes of a step", e.Traffic.Bytes, 1.2358e9/2*(14+11)/8, 0.01)
 
 	const saving = 1.2358e9 / 2 * 12 * 8 / 0.9e9
 	checkNear(t, "seconds of a save", e.Save.Seconds, saving, 0.05)
