@@ -403,6 +403,19 @@ func TestNextHasOneRowForEveryRule(t *testing.T) {
 	}
 }
 
+// The node was cut off after the last step, and the only member has restored an earlier one.
+func TestANodeThatHasFinishedFillsARosterThatIsTooSmall(t *testing.T) {
+	p := policy()
+	p.MinNodes = 2
+	cur := rosterOf(4, 8, "a")
+	cur.Waits = true
+
+	next, reason := Next(start, cur, []Heartbeat{heartbeat("a", 4, 8), heartbeat("b", 2, 9, finished)}, p)
+	if next.Kind != Forced || names(next) != "a b" || next.Waits {
+		t.Errorf("%s roster of %s (%q), want a forced one of a and b that trains", next.Kind, names(next), reason)
+	}
+}
+
 // A higher incarnation makes higher numbers, whatever the count
 // (cluster/PROTOCOL.md#v5-a-new-ledger-counts-higher).
 func TestNextNumbersWithTheLedgersIncarnation(t *testing.T) {

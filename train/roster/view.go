@@ -155,13 +155,13 @@ func (v *view) minMembers() int { return max(1, min(v.policy.MinNodes, v.maxMemb
 func (v *view) maxMembers() int { return MaxMembers(v.policy.Lanes, v.policy.MaxNodes) }
 
 // candidates returns the nodes that are not members and may join now, sorted by name. A node that has finished the
-// job's last step is a candidate only if no member is alive, because it is then needed to save the final checkpoint.
+// job's last step is a candidate only if the members cannot get there without it, because they are lost or too few.
 func (v *view) candidates() []Heartbeat {
 	var out []Heartbeat
 	for _, hb := range v.heartbeats {
 		matches := v.policy.Fingerprint == "" || hb.Fingerprint == v.policy.Fingerprint
 		isAvailable := hb.Ready && !hb.Leaving && v.isDue(hb) && v.lostReason(hb) == ""
-		isNeeded := !hb.Finished || len(v.alive) == 0
+		isNeeded := !hb.Finished || len(v.alive) == 0 || v.cur.Waits
 		if matches && isAvailable && isNeeded && !v.isMember[hb.ID] {
 			out = append(out, hb)
 		}
